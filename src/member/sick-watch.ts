@@ -214,5 +214,6 @@ function otherOf(member: KnownMember): Other {
 
 function releaseOf({ role, meta: { release } }: KnownMember): string | undefined {
   const isKnown = release !== undefined && (role === 'front' || release.code !== undefined)
-  return isKnown && !release.deploying ? `${release.config} ${release.code}` : undefined
+  // The nodes of a trial pass its stages together, so they can be compared with each other.
+  return isKnown ? `${release.config} ${release.code} ${release.deploying}` : undefined
 }

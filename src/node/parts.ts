@@ -431,7 +431,7 @@ export function nodeParts(
       limits: () => config().placement,
       load: () => load.own,
       stretch: () => load.stretch,
-      isSuspect: (id) => member.sickWatch.checkup.isSuspect(id, world.clock.nowMs()),
+      isSuspect: (id) => member.sickWatch.checkup.doubtOf(id, world.clock.nowMs()) !== undefined,
       ...moving,
       isStoreSlow: () => lease.isStoreSlow,
       beforeRound: () => {

@@ -1,13 +1,15 @@
-/** The one rule for all faults: does this work fare far worse here than the same work at the peers? */
+/** Does this work fare worse here than the same work at the peers? The answer serves both placement and sickness. */
 import {
   BUCKETS,
   bucketOf,
   type Figures,
   LATE_MS_MIN,
   median,
+  WINDOW_MS,
   type Window,
   withLeftOut,
 } from './figures.ts'
+import type { Tally } from './streak.ts'
 
 /** Work is late if it takes this many times as long as nine in ten do at the peers. */
 const LATE_FACTOR = 8
@@ -20,6 +22,18 @@ const ALLOWED_ODDS = 8
 const CHANCE_MAX = 1e-4
 /** The words describe the last rounds, because the window may reach back to before the trouble. */
 const DESCRIBED_ROUNDS = 6
+/** A streak is tested anew with each failure, for as long as a member runs, so it has to be far less likely. */
+const STREAK_CHANCE_MAX = 1e-7
+/** Fewer units may be bad keys, however much work the peers do. */
+const STREAK_UNITS_MIN = 6
+/** After each failure, a clear streak counts as bad work for so long, which is enough for a verdict. */
+const STREAK_COUNTS_MS = 5_000
+/** Work is slow if its median is above this many times that of the peers, plus this time. */
+const SLOW = { factor: 1.5, addedMs: 10 }
+/** It must have been slow in so many rounds, so that a burst does not count. */
+const SLOW_ROUNDS_MIN = 4
+/** A node that is taken for slow only gets no further workers, so that needs less certainty. */
+const SLOW_CHANCE_MAX = 1e-3
 
 export interface Finding {
   /** `worse`: the share of bad work is too high. `clear`: and so many workers are affected that it is no chance. */
@@ -28,6 +42,8 @@ export interface Finding {
   readonly excess: number
   /** The evidence for operators. Empty if it is well. */
   readonly words: string
+  /** The evidence that most workers are clearly slower than at the peers, whatever the level. Absent: they are not. */
+  readonly slowness?: string
 }
 
 export const WELL: Finding = { level: 'well', excess: 0, words: '' }
@@ -59,12 +75,14 @@ export function compare(
   const allowed = ALLOWED_SHARE_MIN + (1 - ALLOWED_SHARE_MIN) * odds
   if (badShare(rounds, lateMs) <= allowed) return WELL
   const newest = timesMs.at(-1)!
-  const tallyOf = (lists: readonly (readonly number[])[]): Tally => ({
-    bad: sum(lists.map((counts) => badCount(counts, lateMs))),
-    all: sum(lists.map(sum)),
-  })
   // With all peers: without those that have had bad luck, chance would look less likely than it is.
-  const chance = chanceOf(tallyOf([units]), tallyOf(all.map((peer) => peer.units)))
+  const chance = chanceOf(
+    tallyOf([units], lateMs),
+    tallyOf(
+      all.map((peer) => peer.units),
+      lateMs,
+    ),
+  )
   const recent = timesMs.slice(-DESCRIBED_ROUNDS).flat()
   const described = recent.some((ms) => ms > lateMs) ? recent : timesMs.flat()
   return {
@@ -72,6 +90,72 @@ export function compare(
     excess: newest.filter((ms) => ms > lateMs).length - allowed * newest.length,
     words: wordsOf(described, lateMs, peers, { work, others }),
   }
+}
+
+/** Like `compare`, for the work of a node, which may also be rare, or only slow. Call it once in each round. */
+export function compareNode(
+  own: Window,
+  peersOf: () => readonly Figures[],
+  how: Comparison,
+): Finding | undefined {
+  const finding = worstOf([compare(own, peersOf, how), compareStreak(own, peersOf, how)])
+  const slowness = own.isOfWorkers ? slownessOf(own, peersOf, how) : undefined
+  return finding && slowness !== undefined ? { ...finding, slowness } : finding
+}
+
+function compareStreak(
+  { streak }: Window,
+  peersOf: () => readonly Figures[],
+  { work, others }: Comparison,
+): Finding | undefined {
+  const { units, nowMs, firstMs, lastMs } = streak
+  if (units === 0) return undefined
+  // These figures reach back to neither the last ones nor the time before the streak.
+  if (nowMs - streak.peersUntilMs >= WINDOW_MS) {
+    const counts = peersOf().map((peer) => withLeftOut(peer).units)
+    streak.addPeers(tallyOf(counts, LATE_MS_MIN))
+  }
+  const { peers } = streak
+  if (units < STREAK_UNITS_MIN || lastMs - firstMs < WINDOW_MS) return undefined
+  const isCommon = peers.bad * ALLOWED_ODDS > peers.all
+  if (isCommon || chanceOf({ bad: units, all: units }, peers) > STREAK_CHANCE_MAX) return undefined
+  return {
+    level: 'clear',
+    excess: nowMs - lastMs < STREAK_COUNTS_MS ? 1 : 0,
+    words: `100 % of ${work} fail, against ${percent(peers.bad / peers.all)} ${others}`,
+  }
+}
+
+function slownessOf(
+  own: Window,
+  peersOf: () => readonly Figures[],
+  { work, others }: Comparison,
+): string | undefined {
+  const { mediansMs } = own
+  const lastsAbove = (limitMs: number): boolean =>
+    mediansMs.filter((ms) => ms > limitMs).length >= Math.max(SLOW_ROUNDS_MIN, mediansMs.length / 2)
+  if (!lastsAbove(SLOW.addedMs)) return undefined
+  const peers = peersOf().filter(({ rounds }) => sum(rounds.slice(0, -1)) > 0)
+  const peersMs = median(peers.map(({ typicalMs }) => typicalMs))
+  const limitMs = SLOW.factor * peersMs + SLOW.addedMs
+  const { typicalMs, usualMs, units } = own.figures
+  if (peers.length === 0 || typicalMs <= limitMs || !lastsAbove(limitMs)) return undefined
+  // Only workers are independent of each other, so the shares count as if each worker had one sample.
+  const scaled = ({ bad, all }: Tally, count: number): Tally => ({
+    bad: Math.round((count * bad) / all),
+    all: count,
+  })
+  const boundMs = 2 ** (bucketOf(typicalMs) - 1)
+  const timesMs = usualMs.flat()
+  const here = { bad: timesMs.filter((ms) => ms > boundMs).length, all: timesMs.length }
+  const there = tallyOf(
+    peers.map(({ rounds }) => rounds),
+    boundMs,
+  )
+  const peerUnits = sum(peers.map((peer) => sum(peer.units)))
+  if (chanceOf(scaled(here, sum(units)), scaled(there, peerUnits)) > SLOW_CHANCE_MAX)
+    return undefined
+  return `${work} take ${duration(typicalMs)}, against ${duration(peersMs)} ${others}`
 }
 
 /** The most severe one. Undefined: there is none. */
@@ -109,9 +193,11 @@ function badShare(counts: readonly number[], lateMs: number): number {
   return badCount(counts, lateMs) / Math.max(1, sum(counts))
 }
 
-interface Tally {
-  readonly bad: number
-  readonly all: number
+function tallyOf(histograms: readonly (readonly number[])[], lateMs: number): Tally {
+  return {
+    bad: sum(histograms.map((counts) => badCount(counts, lateMs))),
+    all: sum(histograms.map(sum)),
+  }
 }
 
 /** Fisher's exact test: the probability that at least so many of all bad units are here, if they are spread at random. */

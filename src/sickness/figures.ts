@@ -1,5 +1,6 @@
 /** How one kind of work has fared in the last seconds. It counts workers, not requests, so a hot key has one vote. */
 import type { Outcome } from './sampler.ts'
+import { Streak } from './streak.ts'
 
 export const WINDOW_MS = 10_000
 /** Work is never late before this time, however quick it is elsewhere. */
@@ -26,6 +27,8 @@ export interface Figures {
 export interface OwnFigures extends Figures {
   /** The worst time of each unit in each round, the newest round last. Infinity: it has failed. */
   readonly timesMs: readonly (readonly number[])[]
+  /** The same for one time of each unit, without failures. The worst of many would make few busy workers seem slow. */
+  readonly usualMs: readonly (readonly number[])[]
   /** Most workers are always bad, so they are not left out. */
   readonly isChronic: boolean
 }
@@ -55,13 +58,19 @@ interface Round {
   readonly units: readonly number[]
   readonly timesMs: readonly number[]
   readonly worstMs: number
+  readonly usualMs: readonly number[]
+  readonly medianMs: number
   readonly histogram: readonly number[]
 }
 
 function roundOf(atMs: number, outcomes: readonly Outcome[]): Round {
   const worst = new Map<number, number>()
-  for (const each of outcomes)
+  const last = new Map<number, number>()
+  for (const each of outcomes) {
     worst.set(each.unit, Math.max(timeOf(each), worst.get(each.unit) ?? 0))
+    if (each.result !== 'failed') last.set(each.unit, each.ms)
+  }
+  const usualMs = [...last.values()]
   const timesMs = [...worst.values()]
   const worstMs = timesMs.reduce((most, ms) => Math.max(most, ms), 0)
   return {
@@ -70,24 +79,31 @@ function roundOf(atMs: number, outcomes: readonly Outcome[]): Round {
     units: [...worst.keys()],
     timesMs,
     worstMs,
+    usualMs,
+    medianMs: median(usualMs),
     histogram: histogramOf(timesMs),
   }
 }
 
 /** The outcomes of one kind of work. */
 export class Window {
+  readonly streak = new Streak()
+  /** Whether its units are workers, and not single tasks or commits. */
+  isOfWorkers = false
   #rounds: Round[] = []
   #coming: Outcome[] = []
   #figures: OwnFigures | undefined
 
   add(outcome: Outcome): void {
     this.#coming.push(outcome)
+    this.isOfWorkers = outcome.unit !== outcome.id
   }
 
   /** What was added since the last call becomes the newest round. */
   endRound(nowMs: number): void {
     const kept = this.#rounds.filter(({ atMs }) => nowMs - atMs < WINDOW_MS)
     this.#rounds = [...kept, roundOf(nowMs, this.#coming)]
+    this.streak.endRound(this.#coming, nowMs)
     this.#coming = []
     this.#figures = undefined
   }
@@ -103,6 +119,11 @@ export class Window {
   /** Whether anything has failed or has taken longer than that. Much cheaper than `figures`. */
   hasWorseThan(ms: number): boolean {
     return this.#rounds.some(({ worstMs }) => worstMs > ms)
+  }
+
+  /** The median time of each round that has had work. Much cheaper than `figures`, too. */
+  get mediansMs(): number[] {
+    return this.#rounds.flatMap(({ usualMs, medianMs }) => (usualMs.length > 0 ? [medianMs] : []))
   }
 
   get figures(): OwnFigures {
@@ -128,19 +149,19 @@ function figuresOf(rounds: readonly Round[]): OwnFigures {
 function sumOf(rounds: readonly Round[], isChronic: boolean): OwnFigures {
   const counts = histogramOf([])
   const worst = new Map<number, number>()
-  const goodMs: number[] = []
+  const usualMs = rounds.map((round) => round.usualMs)
   for (const { units, timesMs, histogram } of rounds) {
     for (let bucket = 0; bucket < BUCKETS; bucket++) counts[bucket]! += histogram[bucket]!
     for (let i = 0; i < units.length; i++) {
       const ms = timesMs[i]!
       if (ms > (worst.get(units[i]!) ?? -1)) worst.set(units[i]!, ms)
-      if (ms !== FAILED) goodMs.push(ms)
     }
   }
   return {
     rounds: counts,
     units: histogramOf(worst.values()),
-    typicalMs: Math.round(10 * median(goodMs)) / 10,
+    typicalMs: Math.round(10 * median(usualMs.flat())) / 10,
+    usualMs,
     timesMs: rounds.map(({ timesMs }) => timesMs),
     isChronic,
   }
@@ -167,7 +188,7 @@ function histogramOf(timesMs: Iterable<number>): number[] {
   return counts
 }
 
-/** A window for each name. A name is forgotten when its window is empty. */
+/** A window for each name. A name is forgotten when its window and its streak are empty. */
 export class Windows {
   readonly byName = new Map<string, Window>()
 
@@ -180,7 +201,12 @@ export class Windows {
   endRound(nowMs: number): void {
     for (const [name, window] of this.byName) {
       window.endRound(nowMs)
-      if (window.isEmpty) this.byName.delete(name)
+      if (window.isEmpty && window.streak.units === 0) this.byName.delete(name)
     }
+  }
+
+  /** Those that have had work in the last seconds. */
+  get used(): [string, Window][] {
+    return [...this.byName].filter(([, { isEmpty }]) => !isEmpty)
   }
 }

@@ -4,6 +4,7 @@ import { BUCKETS, type Figures } from './figures.ts'
 
 export const REPORT_BYTES_MAX = 1_000
 const WORDS_LENGTH_MAX = 300
+const DOUBT_LENGTH_MAX = 120
 
 /** Cores and memory. */
 export interface Room {
@@ -20,8 +21,10 @@ export interface Report {
   readonly isWorking?: boolean
   /** The sender is a front that an operator has drained. */
   readonly isDrained?: boolean
-  /** The sender is a node that is probably sick, so workers should not move there. */
+  /** The sender is a node that is probably sick, and peers test the store. Members of 0.7.0 know only this, and no `doubt`. */
   readonly isSuspect?: boolean
+  /** The sender is a node whose clients fare clearly worse than those of its peers, with the evidence. */
+  readonly doubt?: string
   /** The sender is a node that the store does not answer. */
   readonly lacksStore?: boolean
   /** The rounds of the sender are late, which it announces to all only if it has work. */
@@ -36,10 +39,18 @@ export interface Report {
 
 /** Leaves out the last figures if they do not fit. */
 export function encodeReport(report: Report): string {
-  const { finding, why } = report
+  const { finding, why, doubt } = report
+  const slowness = finding?.slowness?.slice(0, DOUBT_LENGTH_MAX)
   const short = {
     ...report,
-    ...(finding && { finding: { ...finding, words: finding.words.slice(0, WORDS_LENGTH_MAX) } }),
+    ...(finding && {
+      finding: {
+        ...finding,
+        words: finding.words.slice(0, WORDS_LENGTH_MAX),
+        ...(slowness && { slowness }),
+      },
+    }),
+    ...(doubt !== undefined && { doubt: doubt.slice(0, DOUBT_LENGTH_MAX) }),
     ...(why !== undefined && { why: why.slice(0, WORDS_LENGTH_MAX) }),
   }
   const figures = [...(report.figures ?? [])]
@@ -53,12 +64,13 @@ export function encodeReport(report: Report): string {
 export function decodeReport(text: string): Report | undefined {
   try {
     const report = JSON.parse(text) as Report
-    const { figures = [], spare, finding, why = '' } = report
+    const { figures = [], spare, finding, why = '', doubt = '' } = report
     const isValid =
       figures.every(([, each]) => areFigures(each)) &&
       (spare === undefined || [spare.cores, spare.bytes].every(Number.isFinite)) &&
       (finding === undefined || isFinding(finding)) &&
-      typeof why === 'string'
+      typeof why === 'string' &&
+      typeof doubt === 'string'
     return isValid ? report : undefined
   } catch {
     return undefined
@@ -72,7 +84,9 @@ function areFigures({ rounds, units, typicalMs, leftOut = [0, 0] }: Figures): bo
   return areHistograms && areCounts(leftOut, 2) && Number.isFinite(typicalMs)
 }
 
-function isFinding({ level, excess, words }: Finding): boolean {
+function isFinding({ level, excess, words, slowness = '' }: Finding): boolean {
   const isLevel = level === 'well' || level === 'worse' || level === 'clear'
-  return isLevel && Number.isFinite(excess) && typeof words === 'string'
+  return (
+    isLevel && Number.isFinite(excess) && typeof words === 'string' && typeof slowness === 'string'
+  )
 }

@@ -2,6 +2,8 @@
 
 /** The kind of the samples that time the commits of a node. */
 export const COMMITS = 'commits'
+/** The kinds for the first turns of workers begin with these words. */
+export const FIRST_TURNS = 'first turns'
 /** Samples of one sampler in one round. */
 export const SAMPLES_PER_ROUND = 32
 /** Work that still runs is reported from this age on, because it may be late already. */
@@ -17,6 +19,8 @@ export interface Work {
   readonly kind: string
   /** All samples of one worker have the same number, and count as one. Undefined: each sample counts. */
   readonly unit?: number | undefined
+  /** The work may be slow on any machine, so only its failure counts. */
+  readonly isUntimed?: boolean
 }
 
 export interface Outcome {
@@ -32,11 +36,13 @@ export interface Outcome {
 
 export class Sample {
   readonly of: Pick<Outcome, 'id' | 'kind' | 'unit'>
+  readonly isUntimed: boolean
   sinceMs: number
   outcome: Outcome | 'discarded' | undefined
 
-  constructor(of: Sample['of'], nowMs: number) {
+  constructor(of: Sample['of'], nowMs: number, isUntimed: boolean) {
     this.of = of
+    this.isUntimed = isUntimed
     this.sinceMs = nowMs
   }
 
@@ -52,7 +58,8 @@ export class Sample {
   /** Only the first call of `end` or `discard` counts. */
   end(nowMs: number, hasFailed = false): void {
     if (nowMs < this.sinceMs) this.discard()
-    this.outcome ??= { ...this.of, ms: nowMs - this.sinceMs, result: hasFailed ? 'failed' : 'done' }
+    const ms = this.isUntimed ? 0 : nowMs - this.sinceMs
+    this.outcome ??= { ...this.of, ms, result: hasFailed ? 'failed' : 'done' }
   }
 
   discard(): void {
@@ -78,10 +85,10 @@ export class Sampler {
     return this.#drawn < 2 * this.#wanted
   }
 
-  begin({ kind, unit }: Work, nowMs: number): Sample {
+  begin({ kind, unit, isUntimed = false }: Work, nowMs: number): Sample {
     // The time keeps the samples of several threads and processes apart.
     const id = nowMs + (this.#serial % 1_024) / 1_024
-    const sample = new Sample({ id, kind, unit: unit ?? id }, nowMs)
+    const sample = new Sample({ id, kind, unit: unit ?? id }, nowMs, isUntimed)
     this.#drawn++
     this.#samples.push(sample)
     return sample
@@ -99,7 +106,8 @@ export class Sampler {
       const { outcome } = sample
       const ms = nowMs - sample.sinceMs
       if (outcome === undefined) {
-        if (ms >= OPEN_MS_MIN) outcomes.push({ ...sample.of, ms, result: 'open' })
+        if (ms >= OPEN_MS_MIN && !sample.isUntimed)
+          outcomes.push({ ...sample.of, ms, result: 'open' })
         if (ms >= 0 && ms < OPEN_MS_MAX) open.push(sample)
       } else if (outcome !== 'discarded') outcomes.push(outcome)
     }

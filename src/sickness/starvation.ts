@@ -6,8 +6,8 @@ import { LATE_MS_MIN, WINDOW_MS } from './figures.ts'
 import { isAway, type Other } from './room.ts'
 import { ROUND_MS } from './verdict.ts'
 
-/** A member that uses so many cores is busy, and not starved. */
-export const COMPUTING_CORES_MIN = 0.4
+/** A member that uses so many cores is busy, and not starved. It is half of a quota with which containers often run. */
+export const COMPUTING_CORES_MIN = 0.125
 export const STARVED_WORDS = 'it gets too little CPU time to run its timers, unlike its peers'
 const LATE_MS = 250
 /** A member is no longer late after so many punctual rounds in a row. */
@@ -31,7 +31,7 @@ export class Lateness {
   #punctual = PUNCTUAL_ROUNDS
   #lostMs = 0
 
-  /** `cores`: those that the work of the member uses. Without work, it may be as late as it likes. */
+  /** `cores`: those that the member uses. Without work, it may be as late as it likes. */
   round(cores: number, hasWork: boolean, nowMs: number): void {
     this.beforeMs = this.#roundMs ?? nowMs - ROUND_MS
     this.#roundMs = nowMs

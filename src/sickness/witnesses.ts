@@ -1,9 +1,10 @@
 /** What nodes and fronts compare, and how their findings become evidence against the member itself. */
 import { hashText } from '../base/rendezvous.ts'
-import { type Comparison, compare, type Finding, worstOf } from './compare.ts'
+import { BroughtTrouble } from './brought-trouble.ts'
+import { type Comparison, compare, compareNode, type Finding, worstOf } from './compare.ts'
 import { type Figures, WINDOW_MS, type Window, Windows } from './figures.ts'
 import type { Report } from './report.ts'
-import { COMMITS, type Outcome } from './sampler.ts'
+import { COMMITS, FIRST_TURNS, type Outcome } from './sampler.ts'
 import type { Evidence } from './verdict.ts'
 
 /** A node is compared with at most so many others, so that the effort grows linearly with the cluster. */
@@ -43,7 +44,12 @@ export class OwnWork {
   }
 
   get isEmpty(): boolean {
-    return this.#windows.byName.size === 0
+    return this.#windows.used.length === 0
+  }
+
+  /** What has failed so far is no evidence later. */
+  endStreaks(): void {
+    for (const { streak } of this.#windows.byName.values()) streak.end()
   }
 
   /** Whether the last round has had work. */
@@ -52,7 +58,8 @@ export class OwnWork {
   }
 
   typicalMsOf(name: string): number | undefined {
-    return this.#windows.byName.get(name)?.figures.typicalMs
+    const window = this.#windows.byName.get(name)
+    return window?.isEmpty === false ? window.figures.typicalMs : undefined
   }
 
   get report(): NonNullable<Report['figures']> {
@@ -71,7 +78,8 @@ export class OwnWork {
         figures.flatMap(([of, each]) => (of === hash ? [each] : [])),
       )
       const past = theirs.length === 0 ? this.#past[0]?.get(name) : undefined
-      const finding = compare(window, () => (past ? [past] : theirs), this.#how(name, past))
+      const rule = this.#role === 'node' ? compareNode : compare
+      const finding = rule(window, () => (past ? [past] : theirs), this.#how(name, past))
       if (finding) findings.set(name, finding)
     }
     return findings
@@ -85,45 +93,56 @@ export class OwnWork {
 
   /** Peers choose the same names, as far as they have the same work. */
   #reported(): [string, Window][] {
-    const order = (name: string): number => (name === COMMITS ? -1 : hashText(name) >>> 0)
-    const all = [...this.#windows.byName].sort(([a], [b]) => order(a) - order(b))
+    const order = (name: string): number =>
+      name === COMMITS ? -1 : (hashText(name) >>> 0) + (name.startsWith(FIRST_TURNS) ? 2 ** 32 : 0)
+    const all = this.#windows.used.sort(([a], [b]) => order(a) - order(b))
     return all.slice(0, REPORTED_MAX)
   }
 }
 
-/** The requests of a front at each node, by kind. */
+/** The requests and messages of a front at each node, by kind. */
 export class NodeWork {
-  readonly #byKind = new Map<string, Windows>()
+  readonly #byKind = new Map<string, { windows: Windows; trouble: BroughtTrouble }>()
+  #roundMs = 0
 
   add(node: string, outcome: Outcome): void {
-    const windows = this.#byKind.get(outcome.kind) ?? new Windows()
-    this.#byKind.set(outcome.kind, windows)
-    windows.add(node, outcome)
+    let work = this.#byKind.get(outcome.kind)
+    if (work === undefined) {
+      work = { windows: new Windows(), trouble: new BroughtTrouble() }
+      this.#byKind.set(outcome.kind, work)
+    }
+    if (work.trouble.counts(node, outcome, this.#roundMs)) work.windows.add(node, outcome)
   }
 
-  endRound(nowMs: number): void {
-    for (const [kind, windows] of this.#byKind) {
+  /** `isOut`: whether the node has left service, after which it gets a new chance. */
+  endRound(nowMs: number, isOut: (node: string) => boolean): void {
+    this.#roundMs = nowMs
+    for (const [kind, { windows, trouble }] of this.#byKind) {
       windows.endRound(nowMs)
-      if (windows.byName.size === 0) this.#byKind.delete(kind)
+      trouble.endRound(nowMs)
+      for (const [node, { streak }] of windows.byName) if (isOut(node)) streak.end()
+      if (windows.byName.size === 0 && trouble.isEmpty) this.#byKind.delete(kind)
     }
   }
 
   /** The worst finding for each node. `isPeer`: whether the second node is a yardstick for the first. */
   findings(isPeer: (node: string, other: string) => boolean): Map<string, Finding> {
     const findings = new Map<string, Finding>()
-    for (const [kind, { byName }] of this.#byKind) {
+    for (const [kind, { windows }] of this.#byKind) {
+      const { used } = windows
       const how = { work: kind.split('\t')[0]!, others: 'on the other nodes', weight: 1 }
-      for (const [node, window] of byName) {
+      for (const [node, window] of used) {
         const peersOf = (): Figures[] => {
           const peers: Figures[] = []
-          for (const [other, theirs] of byName) {
+          for (const [other, theirs] of used) {
             if (other !== node && isPeer(node, other)) peers.push(theirs.figures)
             if (peers.length === PEERS_MAX) break
           }
           return peers
         }
-        const worst = worstOf([findings.get(node), compare(window, peersOf, how)])
-        if (worst) findings.set(node, worst)
+        const both = [findings.get(node), compareNode(window, peersOf, how)]
+        const [worst, slowness] = [worstOf(both), both[0]?.slowness ?? both[1]?.slowness]
+        if (worst) findings.set(node, slowness === undefined ? worst : { ...worst, slowness })
       }
     }
     return findings
@@ -152,6 +171,16 @@ export function evidenceOfNode(own: ReadonlyMap<string, Finding>, voted: Evidenc
   const worst = commits?.level === 'clear' ? commits : worstOf([asFinding, ...own.values()])!
   const hasWork = own.size > 0 || voted.excess !== undefined
   return { ...worst, excess: hasWork ? excessOf([asFinding, ...own.values()]) : undefined }
+}
+
+/** The evidence that the workers of a node are slow: its own, or that of most fronts that use the node. */
+export function slownessOfNode(
+  own: ReadonlyMap<string, Finding>,
+  ofFronts: readonly Finding[],
+): string | undefined {
+  const accusing = ofFronts.filter(({ slowness }) => slowness !== undefined)
+  if (2 * accusing.length > ofFronts.length) return accusing[0]!.slowness
+  return [...own.values()].find(({ slowness }) => slowness !== undefined)?.slowness
 }
 
 function excessOf(findings: readonly Finding[]): number {

@@ -107,7 +107,7 @@ t.test('a sampler draws a few of many, and reports work that hangs', async (t) =
 })
 
 t.test('a report fits into a datagram, and a malformed one is dropped', async (t) => {
-  const { timesMs: _, ...figures } = windowOf((worker) => 2 ** worker).figures
+  const { timesMs: _, usualMs: __, ...figures } = windowOf((worker) => 2 ** worker).figures
   const many = Array.from({ length: 30 }, (_, hash) => [hash, figures] as const)
   const text = encodeReport({ figures: many, why: 'x'.repeat(5_000) })
   t.ok(Buffer.byteLength(text) <= REPORT_BYTES_MAX)

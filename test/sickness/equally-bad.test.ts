@@ -125,7 +125,8 @@ t.test('a node whose reports were interrupted attracts no workers for a moment',
   for (const isWorking of [true, false]) {
     const checkup = new Checkup({ id: 'n1', role: 'node', host: 'n1' })
     const report = { spare: IDLE.spare, isWorking }
-    const suspicions = (...timesMs: number[]) => timesMs.map((ms) => checkup.isSuspect('n2', ms))
+    const suspicions = (...timesMs: number[]) =>
+      timesMs.map((ms) => checkup.doubtOf('n2', ms) !== undefined)
     checkup.hear('n2', report, 0)
     t.same(suspicions(1_000, 2_000), [false, isWorking])
     checkup.hear('n2', { spare: IDLE.spare }, 2_200)
@@ -149,7 +150,7 @@ t.test('slow first commits do not keep workers away from a node that joins', asy
         checkups[1 - i]!.hear(`n${i + 1}`, report, nowMs)
       }
     }
-    if (checkups[1]!.isSuspect('n1', nowMs)) suspectAtMs.push(nowMs)
+    if (checkups[1]!.doubtOf('n1', nowMs) !== undefined) suspectAtMs.push(nowMs)
   }
   t.equal(suspectAtMs[0], 15_500, 'later slow commits do')
 })

@@ -1,0 +1,47 @@
+/** Workers that fared badly before they came to their node. Their trouble may have followed them, so it says nothing about the node. */
+import { LATE_MS_MIN } from './figures.ts'
+import type { Outcome } from './sampler.ts'
+
+/** The weight of a turn in the share of a worker's turns that are bad, and the share above which the worker is in trouble. */
+const WEIGHT = 1 / 4
+const SHARE_MAX = 0.05
+/** After this time, a worker counts on its new node, too. Otherwise a class that is always slow would hide every fault. */
+export const BROUGHT_MS = 600_000
+const WORKERS_MAX = 10_000
+
+/** The share of bad turns after one more turn. 0: the worker is not in trouble. */
+export function nextBadShare(share: number, isBad: boolean): number {
+  const next = share + WEIGHT * (Number(isBad) - share)
+  return next > SHARE_MAX ? next : 0
+}
+
+/** What a front knows of the workers of one kind of work. */
+export class BroughtTrouble {
+  /** By unit, oldest first: the node on which its trouble began, and when the worker was last seen there. */
+  readonly #troubled = new Map<number, { node: string; atMs: number; share: number }>()
+
+  get isEmpty(): boolean {
+    return this.#troubled.size === 0
+  }
+
+  /** Notes the outcome. Returns whether it counts for the node. */
+  counts(node: string, { id, unit, ms, result }: Outcome, nowMs: number): boolean {
+    const isBad = result === 'failed' || ms > LATE_MS_MIN
+    const known = this.#troubled.get(unit)
+    if (unit === id || (!known && !isBad)) return true
+    const share = isBad || result === 'done' ? nextBadShare(known?.share ?? 0, isBad) : known!.share
+    const isBrought = known !== undefined && known.node !== node
+    if (!isBrought || share === 0) this.#troubled.delete(unit)
+    if (isBrought) known.share = share
+    else if (share > 0 && this.#troubled.size < WORKERS_MAX)
+      this.#troubled.set(unit, { node, atMs: nowMs, share })
+    return !isBrought
+  }
+
+  endRound(nowMs: number): void {
+    for (const [unit, { atMs }] of this.#troubled) {
+      if (nowMs - atMs < BROUGHT_MS) return
+      this.#troubled.delete(unit)
+    }
+  }
+}

@@ -1,0 +1,39 @@
+/** Whether a node asks its peers for no further workers, long before it may count as sick. */
+import type { Finding } from './compare.ts'
+import { COMMITS } from './sampler.ts'
+import type { Evidence } from './verdict.ts'
+
+/**
+ * A suspicion lapses when the node has had no work for so long. Where each worker lives for one request, nothing would
+ * otherwise confirm it or clear it.
+ */
+const UNTESTED_MS = 2_000
+
+/** What a round has shown. */
+interface Signs {
+  readonly evidence: Evidence
+  readonly own: ReadonlyMap<string, Finding>
+  /** See `slownessOfNode`. */
+  readonly slowness: string | undefined
+  readonly hasNewWork: boolean
+  /** Whether bad work may make the node sick now. */
+  readonly counts: boolean
+}
+
+export class OwnDoubt {
+  /** The node is probably sick. */
+  isSuspect = false
+  /** The evidence that it is probably sick, or only slow. Undefined: there is none. */
+  words: string | undefined
+  #workedMs = Number.NEGATIVE_INFINITY
+
+  round({ evidence, own, slowness, hasNewWork, counts }: Signs, nowMs: number): void {
+    if (hasNewWork || (evidence.excess ?? 0) > 0) this.#workedMs = nowMs
+    // A single key cannot slow commits down, so they need no test of chance here.
+    const commits = own.get(COMMITS)
+    const accusation = evidence.level === 'clear' ? evidence : commits
+    const isAccused = accusation !== undefined && accusation.level !== 'well'
+    this.isSuspect = isAccused && counts && nowMs - this.#workedMs < UNTESTED_MS
+    this.words = this.isSuspect ? accusation!.words : slowness
+  }
+}
