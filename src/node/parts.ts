@@ -26,11 +26,13 @@ import { Ownership } from './ownership/ownership.ts'
 import { Recovery } from './ownership/recovery.ts'
 import { MOVED_SLEEPERS_MAX, Releases } from './ownership/releases.ts'
 import { ScheduledWorkers } from './ownership/scheduled-workers.ts'
+import { StoreHealth } from './ownership/store-health.ts'
 import { StoreOutage } from './ownership/store-outage.ts'
 import { Takeover } from './ownership/takeover.ts'
 import { WriteTest } from './ownership/write-test.ts'
 import { Affinities, UnreportedWorkers } from './placement/affinities.ts'
 import { Balancer } from './placement/balancer.ts'
+import { Gate } from './placement/gate.ts'
 import { HostBalancer } from './placement/host-balancer.ts'
 import { HostScaler } from './placement/host-scaler.ts'
 import { Mover } from './placement/mover.ts'
@@ -75,8 +77,14 @@ export function nodeParts(
     { membership: gossip, store, open, unreportedWorkers, clock: world.clock },
     { node, config },
   )
+  const gate = new Gate({
+    membership: gossip,
+    unreportedWorkers,
+    doubtOf: (id) => member.sickWatch.checkup.doubtOf(id, world.clock.nowMs()),
+    clock: world.clock,
+  })
   const placer = new Placer(
-    { membership: gossip, affinities, unreportedWorkers, world },
+    { membership: gossip, gate, affinities, unreportedWorkers, world },
     {
       node,
       candidates: () => config().placement.candidates,
@@ -113,7 +121,8 @@ export function nodeParts(
       incarnation: () => lease.keptIncarnation,
       tokens,
       poolWarmsUp: () => warmsUp() && !init.isDev && config().tasks.size > 0 && othersRunTasks(),
-      mayClaim: () => admission.acceptsAll && !trials.dividesNewWorkers,
+      mayClaim: () =>
+        admission.acceptsAll && gate.standingOf(node).grade === 'good' && !trials.dividesNewWorkers,
       isDev: init.isDev,
     },
     {
@@ -228,6 +237,7 @@ export function nodeParts(
       onNodeReplaced: init.onNodeReplaced,
     },
   )
+  const storeHealth = new StoreHealth({ lease, writeTest, clock })
   const isStopping = (): boolean => admission.stopping
   const outage = new StoreOutage({ lease, membership: gossip, peers, world, isStopping })
   const leaseHeartbeat = new LeaseHeartbeat({ lease, hosts, gossip, world }, init)
@@ -323,7 +333,7 @@ export function nodeParts(
   const scanDeps = { store, ownership, open, log: log.child({ component: 'alarms' }), world }
   const scanInit = {
     classes: () => classes().keys(),
-    mayScan: () => lease.incarnation !== 0 && lease.trouble === undefined,
+    mayScan: () => storeHealth.state !== 'away',
   }
   const alarmScans = [
     new AlarmScan(scanDeps, scanInit),
@@ -361,20 +371,18 @@ export function nodeParts(
       load,
       lease,
       store,
+      storeHealth,
       clock: world.clock,
     },
-    { node, config, isDeploying: () => deploy.running },
+    { node, config, isChangingCode: () => deploy.running && !trials.isSteady },
   )
+  const isLeaving = (): boolean => admission.draining || admission.stopping || sickLeave.isOut
   const moving = {
     concurrency,
     // No other node would open a worker whose class is no longer declared.
     classStays: (name: string): boolean => classes().get(name)?.stay ?? true,
-    isPaused: (): boolean =>
-      admission.draining ||
-      admission.stopping ||
-      sickLeave.isOut ||
-      deploy.running ||
-      lease.incarnation === 0,
+    isPaused: (): boolean => isLeaving() || deploy.running || storeHealth.isFailing,
+    isStoreFit: (): Promise<boolean> => storeHealth.takesOptionalMove(load.stretch),
   }
   const hostBalancer = new HostBalancer(
     { hosts, open, mover, world },
@@ -394,8 +402,7 @@ export function nodeParts(
       }),
     },
   )
-  const hasStoreTrouble = (): boolean =>
-    lease.incarnation === 0 || (lease.trouble ?? writeTest.refusal) !== undefined
+  const hasStoreTrouble = (): boolean => storeHealth.isFailing
   const deploy: Deploy = new Deploy(
     {
       hosts,
@@ -424,16 +431,16 @@ export function nodeParts(
     { node, config, readFiles, hasStoreTrouble, isWaiting: () => waits.isWaiting },
   )
   const balancer = new Balancer(
-    { placer, mover, hosts, affinities, world },
+    { placer, gate, mover, hosts, affinities, world },
     {
       node,
       speed: () => load.speed,
       limits: () => config().placement,
       load: () => load.own,
       stretch: () => load.stretch,
-      isSuspect: (id) => member.sickWatch.checkup.doubtOf(id, world.clock.nowMs()) !== undefined,
       ...moving,
-      isStoreSlow: () => lease.isStoreSlow,
+      isPaused: () => isLeaving() || lease.incarnation === 0,
+      onlyUshers: () => deploy.running,
       beforeRound: () => {
         scaler.round()
         hostBalancer.round()

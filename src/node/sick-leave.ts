@@ -3,6 +3,7 @@ import type { Clock } from '../base/world.ts'
 import type { Config } from '../config/schema.ts'
 import type { HostSamples } from '../host/control/child-ipc.ts'
 import type { Patient, SickWatch } from '../member/sick-watch.ts'
+import { isOverloaded } from '../placement/cost.ts'
 import { MEMORY_FULL } from '../placement/limits.ts'
 import { roomBelow } from '../placement/memory-limits.ts'
 import type { Condition } from '../sickness/checkup.ts'
@@ -15,13 +16,14 @@ import type { Admission } from './admission.ts'
 import type { Drain } from './drain.ts'
 import type { LoadReporter } from './load/load-reporter.ts'
 import type { Lease } from './ownership/lease.ts'
+import type { StoreHealth } from './ownership/store-health.ts'
 import type { Placer } from './placement/placer.ts'
 import type { HostProcess } from './processes/host-process.ts'
 import type { Hosts } from './processes/hosts.ts'
 import type { OpenWorkers } from './processes/open-workers.ts'
 import type { Pools } from './processes/pools.ts'
 
-/** An event loop is full of the work of authors if it is this busy, and the process really computes. */
+/** An event loop is full if it is this busy. */
 const FULL_LOOP_MIN = 0.95
 /** The same for the threads of tasks, or for the cores of the machine. */
 const FULL_CORES_SHARE = 0.8
@@ -29,8 +31,6 @@ const FULL_CORES_SHARE = 0.8
 const EXCUSED_MS = 3_000
 /** Workers that have stayed, or that an operator has moved here, are tried again after this time. */
 const DRAIN_AGAIN_MS = 2_000
-/** A node lacks the store if its test has had no answer for so long. */
-const STORE_SILENT_MS = 1_000
 
 interface SickLeaveDeps {
   readonly watch: SickWatch
@@ -44,13 +44,15 @@ interface SickLeaveDeps {
   readonly load: LoadReporter
   readonly lease: Lease
   readonly store: Store
+  readonly storeHealth: StoreHealth
   readonly clock: Clock
 }
 
 interface SickLeaveInit {
   readonly node: string
   readonly config: () => Config
-  readonly isDeploying: () => boolean
+  /** Whether this node may run other code than its peers do. */
+  readonly isChangingCode: () => boolean
 }
 
 export class SickLeave implements Patient {
@@ -64,8 +66,7 @@ export class SickLeave implements Patient {
   /** The other nodes that take workers, and how many workers none of these took in the last drain. */
   #offer = { takers: '', stranded: 0 }
   #hasResigned = false
-  /** When the running test of the store began. */
-  #testedMs: number | undefined
+  #isShunned = false
 
   constructor(deps: SickLeaveDeps, init: SickLeaveInit) {
     this.#deps = deps
@@ -76,13 +77,17 @@ export class SickLeave implements Patient {
     return this.#deps.watch.checkup.sickness === 'out'
   }
 
-  onSamples({ stats }: HostProcess, { outcomes, commits }: HostSamples): void {
+  onSamples({ stats }: HostProcess, { outcomes, commits, doMostTurnsBlock }: HostSamples): void {
     addCommitTimes(this.commitTimes, commits)
     this.#deps.watch.observe(outcomes)
     // The next renewal would show a slow store only after seconds, in which workers would move for balance.
     const waits = ({ kind, result }: Outcome): boolean => kind === COMMITS && result === 'open'
-    if (outcomes.some(waits)) void this.#testStore()
-    if (stats.loop >= FULL_LOOP_MIN && stats.cpu >= COMPUTING_CORES_MIN) this.excuse()
+    if (outcomes.some(waits)) void this.#deps.storeHealth.test()
+    if (stats.loop < FULL_LOOP_MIN) return
+    // The machine may be at fault if the loop waits for a core, or if all turns wait in synchronous calls, as for a disk.
+    const { own } = this.#deps.load
+    const isHeldByFew = !doMostTurnsBlock && own !== undefined && !isOverloaded(own)
+    if (stats.cpu >= COMPUTING_CORES_MIN || isHeldByFew) this.excuse()
   }
 
   /** Work is late or fails now for a reason that another machine would not cure, such as a worker that crashes its host. */
@@ -91,28 +96,28 @@ export class SickLeave implements Patient {
   }
 
   condition(): Omit<Condition, 'release'> {
-    const { admission, hosts, pools, load, lease, clock } = this.#deps
-    const { own, speed, stretch } = load
+    const { admission, hosts, pools, load, storeHealth, clock } = this.#deps
+    const { own, speed, stretch, usedCores } = load
     const cores = hosts.stats.cpu + pools.stats.cpu
     const isBlocked = hosts.serving.some(({ blocker }) => blocker !== undefined)
     const isFull = (used: number, of: number): boolean =>
       used >= COMPUTING_CORES_MIN && used >= FULL_CORES_SHARE * of
     const isBusy =
-      isFull(cores * speed, own?.cpuCapacity ?? 0) ||
+      isFull(usedCores, (own?.cpuCapacity ?? 0) / speed) ||
       isFull(pools.stats.cpu, this.#init.config().pool.threads ?? Number.POSITIVE_INFINITY)
-    if (isBlocked || isBusy || this.#init.isDeploying()) this.excuse()
+    if (isBlocked || isBusy || this.#init.isChangingCode()) this.excuse()
     const spareCores = own
       ? Math.min(
           USABLE_SHARE * own.cpuCapacity - own.cpu / stretch,
           speed * (USABLE_SHARE * (own.loops ?? 1) - hosts.stats.cpu),
         )
       : 0
-    const silentMs = clock.nowMs() - (this.#testedMs ?? Number.POSITIVE_INFINITY)
     return {
       isExcused: clock.nowMs() < this.#excusedUntilMs,
       mustStay: undefined,
       isDrained: admission.draining,
-      lacksStore: lease.trouble !== undefined || silentMs >= STORE_SILENT_MS,
+      lacksStore: storeHealth.state === 'away',
+      usedCores,
       movable: this.#movable(),
       work: {
         cores: cores * speed,
@@ -128,10 +133,12 @@ export class SickLeave implements Patient {
   onRound(givesUp: boolean): void {
     const { admission, hosts, lease, placer, clock } = this.#deps
     const { checkup } = this.#deps.watch
-    const wasSick = admission.isSick
     admission.isSick = isAway(checkup.sickness)
-    if (admission.isSick && !wasSick) void hosts.claimNone()
-    if (checkup.hasSuspectPeer(clock.nowMs())) void this.#testStore()
+    const isShunned =
+      admission.isSick || checkup.doubtOf(this.#init.node, clock.nowMs()) !== undefined
+    if (isShunned && !this.#isShunned) void hosts.claimNone()
+    this.#isShunned = isShunned
+    if (checkup.hasSuspectPeer(clock.nowMs())) void this.#deps.storeHealth.test()
     const takers = this.isOut
       ? placer
           .standbyHosts()
@@ -158,14 +165,6 @@ export class SickLeave implements Patient {
     const report = await drain.run(() => this.isOut && !admission.stopping).catch(() => undefined)
     offer.stranded = report?.left.filter(({ isOnlyHere }) => isOnlyHere).length ?? 0
     this.#drainedMs = offer === this.#offer ? clock.nowMs() : Number.NEGATIVE_INFINITY
-  }
-
-  /** Without writes of its own, this node would learn of an outage only when its lease is due. */
-  async #testStore(): Promise<void> {
-    if (this.#testedMs !== undefined) return
-    this.#testedMs = this.#deps.clock.nowMs()
-    await this.#deps.lease.confirm()
-    this.#testedMs = undefined
   }
 
   probeOwn(): Promise<unknown> {

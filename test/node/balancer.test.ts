@@ -6,6 +6,7 @@ import { VirtualClock } from '../../src/base/virtual-clock.ts'
 import { seededRandom } from '../../src/base/world.ts'
 import type { LoadVector } from '../../src/gossip/types.ts'
 import { Balancer } from '../../src/node/placement/balancer.ts'
+import { Gate } from '../../src/node/placement/gate.ts'
 import { candidate } from '../placement/loads.ts'
 
 const WORKERS = Array.from({ length: 20 }, (_, key) => ({
@@ -20,32 +21,55 @@ const WORKERS = Array.from({ length: 20 }, (_, key) => ({
 }))
 
 interface Situation {
-  readonly isStoreSlow?: boolean
-  readonly stretch?: number
+  readonly isStoreFit?: boolean
+  readonly onlyUshers?: boolean
+  readonly isMemoryShort?: boolean
   /** The load of the other node. */
   readonly other?: (second: number) => Partial<LoadVector>
   readonly isOtherSuspect?: (second: number) => boolean
-  /** See `Placer.exclusion`. */
-  readonly exclusion?: (second: number) => string | undefined
+  /** Its state in gossip. */
+  readonly state?: (second: number) => string
 }
 
 /** Returns the seconds at which moves begin within a minute. Each move fails. */
 async function movesOf(situation: Situation = {}): Promise<number[]> {
-  const { isStoreSlow = false, stretch = 1, other, isOtherSuspect, exclusion } = situation
+  const {
+    isStoreFit = true,
+    onlyUshers = false,
+    isMemoryShort,
+    other,
+    isOtherSuspect,
+    state,
+  } = situation
   const clock = new VirtualClock()
-  const busy = candidate('n1', { cpu: 0.8, loop: 0.8, workers: WORKERS.length })
+  const busy = candidate('n1', {
+    cpu: 0.8,
+    loop: 0.8,
+    workers: WORKERS.length,
+    ...(isMemoryShort && { memoryBytes: 95_000, memoryBytesMax: 100_000 }),
+  })
   const seconds: number[] = []
   const second = (): number => clock.nowMs() / 1_000
   const move = (): Promise<never> => {
     seconds.push(second())
     return Promise.reject(new AriesError('ARIES_E_MOVE_ABORTED', 'the target is silent'))
   }
+  const gate = new Gate({
+    membership: {
+      member: () => ({
+        state: state?.(second()) ?? 'alive',
+        meta: { hostPorts: [1], incarnation: 1 },
+      }),
+    },
+    doubtOf: () => (isOtherSuspect?.(second()) ? 'it may be sick' : undefined),
+    clock,
+  } as never)
   const balancer = new Balancer(
     {
       placer: {
         candidates: () => [busy, candidate('n2', other?.(second()))],
-        exclusion: () => exclusion?.(second()),
       },
+      gate,
       mover: { move, movingWorkers: () => [], isMoving: () => false },
       hosts: { workers: { all: () => WORKERS, sample: () => WORKERS } },
       affinities: { refresh: () => undefined, of: () => undefined },
@@ -54,12 +78,12 @@ async function movesOf(situation: Situation = {}): Promise<number[]> {
     {
       node: 'n1',
       speed: () => 1,
-      stretch: () => stretch,
+      stretch: () => 1,
       limits: () => ({ rebalanceIntervalMs: 1_000, hysteresis: 0.1 }) as never,
       load: () => busy.load,
       classStays: () => false,
-      isStoreSlow: () => isStoreSlow,
-      isSuspect: () => isOtherSuspect?.(second()) ?? false,
+      isStoreFit: async () => isStoreFit,
+      onlyUshers: () => onlyUshers,
       isPaused: () => false,
       beforeRound: () => undefined,
     },
@@ -78,13 +102,16 @@ t.test('the pause after a failed move doubles', async (t) => {
   )
 })
 
-t.test('no worker moves for balance while the store is slow', async (t) => {
-  t.same(await movesOf({ isStoreSlow: true }), [])
-})
-
-t.test('a starved node moves workers although the store seems slow to it', async (t) => {
-  t.not((await movesOf({ isStoreSlow: true, stretch: 5 })).length, 0)
-})
+for (const [when, situation] of Object.entries({
+  'while the store is in trouble': { isStoreFit: false },
+  'during a trial': { onlyUshers: true },
+  'to a doubtful node': { isOtherSuspect: () => true },
+})) {
+  t.test(`workers move ${when} only if memory is short`, async (t) => {
+    t.same(await movesOf(situation), [])
+    t.not((await movesOf({ ...situation, isMemoryShort: true })).length, 0)
+  })
+}
 
 t.test('a suspect node gets workers only when the suspicion has ended', async (t) => {
   const [first] = await movesOf({ isOtherSuspect: (second) => second < 20 })
@@ -99,7 +126,6 @@ t.test('a starved node that was suspect for a moment does not pass for a new nod
   })
   const isOtherSuspect = (second: number): boolean => second > 30 && second < 33
   t.same(await movesOf({ other, isOtherSuspect }), [], 'suspected of being sick')
-  const exclusion = (second: number): string | undefined =>
-    isOtherSuspect(second) ? 'suspect' : undefined
-  t.same(await movesOf({ other, exclusion }), [], 'suspected of being dead')
+  const state = (second: number): string => (isOtherSuspect(second) ? 'suspect' : 'alive')
+  t.same(await movesOf({ other, state }), [], 'suspected of being dead')
 })

@@ -4,6 +4,7 @@ import { realWorld } from '../../src/base/world.ts'
 import type { LoadVector } from '../../src/gossip/types.ts'
 import { Drain, type DrainDeps } from '../../src/node/drain.ts'
 import { UnreportedWorkers } from '../../src/node/placement/affinities.ts'
+import { Gate } from '../../src/node/placement/gate.ts'
 import { Placer } from '../../src/node/placement/placer.ts'
 import { log } from '../helpers/log.ts'
 import { candidate } from '../placement/loads.ts'
@@ -18,11 +19,20 @@ async function drain(works: number[], loads: Partial<LoadVector>[]): Promise<num
     meta,
   }))
   const member = (id: string) => members[Number(id)]!
+  const unreportedWorkers = new UnreportedWorkers((id) => member(id).load)
+  const membership = { members: () => members, member }
+  const gate = new Gate({
+    membership,
+    unreportedWorkers,
+    doubtOf: () => undefined,
+    clock: realWorld.clock,
+  } as never)
   const placer = new Placer(
     {
-      membership: { members: () => members, member },
+      membership,
+      gate,
       affinities: { prepare: async () => undefined, of: () => undefined },
-      unreportedWorkers: new UnreportedWorkers((id) => member(id).load),
+      unreportedWorkers,
       world: realWorld,
     } as unknown as ConstructorParameters<typeof Placer>[0],
     { node: 'self', candidates: () => 3, mayStandBy: () => false },

@@ -7,6 +7,8 @@ import { NO_META } from '../../src/gossip/member-table.ts'
 import type { MemberMeta } from '../../src/gossip/types.ts'
 import { ForcedDrain } from '../../src/node/ownership/forced-drain.ts'
 import { LeaseHeartbeat } from '../../src/node/ownership/lease-heartbeat.ts'
+import { StoreHealth } from '../../src/node/ownership/store-health.ts'
+import { Gate } from '../../src/node/placement/gate.ts'
 import { Placer } from '../../src/node/placement/placer.ts'
 import { SickLeave } from '../../src/node/sick-leave.ts'
 import { noCommitTimes } from '../../src/sickness/commit-times.ts'
@@ -18,13 +20,14 @@ import { candidate } from '../placement/loads.ts'
 /** A node that is out. Its drains move nothing, and report that no other node takes its workers. */
 function sickNode() {
   const clock = new VirtualClock()
-  const checkup = { sickness: 'out', hasSuspectPeer: () => false }
+  const checkup = { sickness: 'out', hasSuspectPeer: () => false, doubtOf: () => undefined }
   const scene = { checkup, takers: ['n2'], open: { count: 2, classes: [] }, drains: 0, resigns: 0 }
   const run = async () => {
     scene.drains++
     return { left: Array.from({ length: scene.open.count }, () => ({ isOnlyHere: true })) }
   }
   const idle = { stats: { cpu: 0 }, serving: [], claimNone: () => undefined }
+  const lease = { resign: () => scene.resigns++, confirm: () => new Promise(() => {}) }
   const leave = new SickLeave(
     {
       watch: { checkup, observe: () => undefined },
@@ -35,10 +38,11 @@ function sickNode() {
       load: { speed: 1 },
       open: scene.open,
       placer: { standbyHosts: () => scene.takers.map((node) => ({ node })) },
-      lease: { resign: () => scene.resigns++, confirm: () => new Promise(() => {}) },
+      lease,
+      storeHealth: new StoreHealth({ lease, writeTest: {}, clock } as never),
       clock,
     } as never,
-    { node: 'n1', config: () => ({ pool: {} }) as never, isDeploying: () => false },
+    { node: 'n1', config: () => ({ pool: {} }) as never, isChangingCode: () => false },
   )
   const pass = async (seconds: number, givesUp = false): Promise<void> => {
     for (let round = 0; round < 2 * seconds; round++) {
@@ -112,10 +116,13 @@ function membershipOf(...metas: Partial<MemberMeta>[]) {
 }
 
 function placerOf(...metas: Partial<MemberMeta>[]): Placer {
-  return new Placer(
-    { membership: membershipOf(...metas), unreportedWorkers: { count: () => 0 } } as never,
-    { node: 'n1', candidates: () => 3, mayStandBy: () => true },
-  )
+  const deps = { membership: membershipOf(...metas), unreportedWorkers: { count: () => 0 } }
+  const gate = new Gate({ ...deps, doubtOf: () => undefined, clock: realWorld.clock } as never)
+  return new Placer({ ...deps, gate } as never, {
+    node: 'n1',
+    candidates: () => 3,
+    mayStandBy: () => true,
+  })
 }
 
 t.test('a node that returns gets a few workers, but no standbys', async (t) => {

@@ -90,8 +90,10 @@ export class WorkerPicker implements Picker {
   }
 
   work(): Work | undefined {
-    if (!this.#isOwnerKnown) return undefined
-    return { kind: `requests for ${this.#id.class}`, unit: hashText(this.#id.key) }
+    if (!this.#isOwnerKnown && this.#guess === undefined) return undefined
+    // A request that creates its worker takes longer on any node.
+    const work = this.#isOwnerKnown ? 'requests' : 'first requests'
+    return { kind: `${work} for ${this.#id.class}`, unit: hashText(this.#id.key) }
   }
 
   answered(outcome: AttemptOutcome): void {

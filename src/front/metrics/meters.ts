@@ -148,6 +148,8 @@ export class TargetMeter {
 }
 
 export class Meters {
+  /** By node. They are apart from those of requests, which many messages would crowd out. */
+  readonly #messageSamplers = new Map<string, Sampler>()
   readonly #routes = new Map<string, RouteMeter>()
   readonly #targets = new Map<string, TargetMeter>()
 
@@ -173,16 +175,25 @@ export class Meters {
 
   forgetTarget(id: string): void {
     this.#targets.delete(id)
+    this.#messageSamplers.delete(id)
+  }
+
+  /** For the messages of WebSocket and TCP clients to the workers of the node. */
+  messageSampler(node: string): Sampler {
+    const sampler = this.#messageSamplers.get(node) ?? new Sampler()
+    this.#messageSamplers.set(node, sampler)
+    return sampler
   }
 
   /** Ends a round of the samples of all targets. */
   takeOutcomes(nowMs: number, shardCount: number): [target: string, outcomes: Outcome[]][] {
-    const used = [...this.#targets].filter(([, { sampler }]) => !sampler.isIdle)
+    const ofRequests = Array.from(this.#targets, ([id, { sampler }]) => [id, sampler] as const)
+    const used = [...ofRequests, ...this.#messageSamplers].filter(([, { isIdle }]) => !isIdle)
     const share = Math.min(
       SAMPLES_PER_ROUND,
       Math.max(SAMPLES_MIN, SAMPLES_IN_ALL / shardCount / used.length),
     )
-    return used.map(([id, { sampler }]) => [id, sampler.take(nowMs, share)])
+    return used.map(([id, sampler]) => [id, sampler.take(nowMs, share)])
   }
 
   rows(): Traffic {

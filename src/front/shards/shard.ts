@@ -144,7 +144,7 @@ export class Shard {
     this.#index = setup.shard
     this.#shardCount = setup.shardCount ?? 1
     this.#sessions = new ClientSessions(
-      { log, links, owners: this.#owners, stats },
+      { log, links, owners: this.#owners, stats, samplerOf: (node) => meters.messageSampler(node) },
       { front: setup.front, shard: setup.shard, boot: setup.boot, takesPings: true },
       sessionsLimits(config),
     )

@@ -107,6 +107,8 @@ export interface HostStats {
 export interface HostSamples {
   readonly outcomes: readonly Outcome[]
   readonly commits: CommitTimes
+  /** See `HostWork.takeBlocking`. */
+  readonly doMostTurnsBlock?: boolean
 }
 
 export interface PoolStats {

@@ -11,7 +11,7 @@ import type { Logger } from '../../base/log.ts'
 import { hashText } from '../../base/rendezvous.ts'
 import type { Clock } from '../../base/world.ts'
 import type { ClassConfig, Schedule } from '../../config/schema.ts'
-import type { Sample } from '../../sickness/sampler.ts'
+import { FIRST_TURNS, type Sample } from '../../sickness/sampler.ts'
 import { FROZEN_SECTION } from '../../store/sections.ts'
 import type { EventKind } from '../../wire/trial.ts'
 import { applicationOf } from '../../worker/application.ts'
@@ -58,7 +58,7 @@ import { UnawaitedWork } from './turns/unawaited.ts'
 const SLICE_MS = 2
 /** Workers with more data on disk do not fall asleep. */
 const AWAKE_BYTES_MIN = 16 * 1024 * 1024
-/** The first turns of a worker may be slow on any machine, so they are not sampled. */
+/** The first turns of a worker may be slow on any machine, so only their failures count. */
 const COLD_MS = 1_000
 
 export type { LoadedState }
@@ -399,10 +399,16 @@ export class OpenWorker {
     this.meter.ran(turn.startedMs)
   }
 
-  #sample({ startedMs }: Turn): Sample | undefined {
-    if (startedMs - this.meter.openedMs < COLD_MS) return undefined
-    const work = { kind: `turns of ${this.id.class}`, unit: hashText(this.id.key) }
-    return this.#deps.work.sampler.begin(work, startedMs)
+  /** A turn counts with its wait, as it does for its client. */
+  #sample({ startedMs, mail }: Turn): Sample | undefined {
+    const { sampler } = this.#deps.work
+    const [unit, warmMs] = [hashText(this.id.key), this.meter.openedMs + COLD_MS]
+    if (startedMs < warmMs) {
+      const kind = `${FIRST_TURNS} of ${this.id.class}`
+      return sampler.begin({ kind, unit, isUntimed: true }, startedMs)
+    }
+    const sinceMs = Math.min(startedMs, Math.max(mail.arrivedMs, warmMs, this.#thawedMs))
+    return sampler.begin({ kind: `turns of ${this.id.class}`, unit }, sinceMs)
   }
 
   /** An asynchronous turn has ended. Does nothing if the turn was aborted before. */

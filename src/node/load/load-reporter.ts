@@ -25,6 +25,8 @@ const DEV_INTERVAL_MS = 1_000
 const LAGS_KEPT = 4
 /** The machine is idle while it uses less than this fraction of its CPU. */
 const IDLE_CPU_MAX = 0.25
+/** Under a quota, the processes run in turns, so a single report says little. */
+const USED_MEAN_MS = 1_000
 
 interface LoadReporterDeps {
   readonly pools: Pools
@@ -66,6 +68,8 @@ export class LoadReporter {
   own: LoadVector | undefined
   /** How many times longer work takes here because it waits for a core. The reported CPU use includes it. */
   stretch = 1
+  /** The cores that the processes of this node have used in the last seconds. */
+  usedCores = 0
 
   constructor(deps: LoadReporterDeps, init: LoadReporterInit) {
     const { world } = deps
@@ -135,6 +139,7 @@ export class LoadReporter {
     const usage = process.cpuUsage(this.#cpuUsage)
     this.#cpuUsage = process.cpuUsage()
     const cpuOfNode = (usage.user + usage.system) / 1_000 / elapsedMs + pool.cpu + host.cpu
+    this.usedCores += (cpuOfNode - this.usedCores) * (1 - Math.exp(-elapsedMs / USED_MEAN_MS))
     this.stretch = this.#stretchOf(machine)
     return {
       cpu: (machine.cpu ?? cpuOfNode) * this.stretch * this.speed,

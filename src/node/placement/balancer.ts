@@ -1,25 +1,31 @@
-import { Backoff } from '../../base/backoff.ts'
 import { toAriesError } from '../../base/errors.ts'
 import { formatWorkerId, parseWorkerId, type WorkerId } from '../../base/identity.ts'
 import type { TimerHandle, World } from '../../base/world.ts'
 import type { ConfigFile } from '../../config/schema.ts'
 import type { LoadVector } from '../../gossip/types.ts'
-import { withDemand } from '../../placement/cost.ts'
-import { STARVED_STRETCH } from '../../placement/limits.ts'
+import { machineCost, scaleOf, withDemand } from '../../placement/cost.ts'
+import { USHER } from '../../placement/limits.ts'
+import { isAbove } from '../../placement/memory-limits.ts'
 import { type Batch, demandOf, Rebalancer } from '../../placement/rebalancer.ts'
 import type { Work } from '../../placement/sent-work.ts'
-import type { Decision, Movable, MoveProposal } from '../../placement/types.ts'
+import type {
+  Candidate,
+  CandidateCost,
+  Decision,
+  Movable,
+  MoveProposal,
+  Peer,
+} from '../../placement/types.ts'
 import type { Hosts } from '../processes/hosts.ts'
 import type { KnownWorker } from '../processes/worker-view.ts'
 import type { Affinities } from './affinities.ts'
+import type { Gate } from './gate.ts'
 import type { Mover } from './mover.ts'
 import type { Placer } from './placer.ts'
 
-/** The pauses after moves to a node have failed. Each such move has held up a worker. */
-const TARGET_PAUSES = { firstMs: 4_000, maxMs: 120_000, stableMs: 300_000 }
-
 interface BalancerDeps {
   readonly placer: Placer
+  readonly gate: Gate
   readonly mover: Mover
   readonly hosts: Hosts
   readonly affinities: Affinities
@@ -37,10 +43,10 @@ interface BalancerInit {
   readonly stretch: () => number
   /** Whether workers of the class are exempt from moves for balance. */
   readonly classStays: (className: string) => boolean
-  /** Whether the clients of that node have begun to fare badly. It has little load then, and would attract workers. */
-  readonly isSuspect?: (node: string) => boolean
-  /** A move then holds up its worker for seconds, which is worth it only to relieve memory. */
-  readonly isStoreSlow?: () => boolean
+  /** Whether the store can take a move that may as well be left out. It may ask the store first. */
+  readonly isStoreFit: () => Promise<boolean>
+  /** True while workers move only to relieve memory. */
+  readonly onlyUshers: () => boolean
   /** True while this node should start no moves of its own. */
   readonly isPaused: () => boolean
   /** Evens out the hosts of this node. Workers that it moves stay on the node in this round. */
@@ -55,7 +61,6 @@ export class Balancer {
   readonly #deps: BalancerDeps
   readonly #init: BalancerInit
   readonly #rebalancer = new Rebalancer()
-  readonly #failedTargets = new Map<string, { backoff: Backoff; atMs: number; untilMs: number }>()
   #timer: TimerHandle | undefined
 
   constructor(deps: BalancerDeps, init: BalancerInit) {
@@ -91,18 +96,13 @@ export class Balancer {
 
   #round(): void {
     const { placer, hosts, affinities, world } = this.#deps
-    this.#init.beforeRound()
+    if (!this.#init.onlyUshers()) this.#init.beforeRound()
     const candidates = placer.candidates()
     const reported = candidates.find((candidate) => candidate.id === this.#init.node)
     const load = this.#load()
     const self = reported && load && { ...reported, load }
-    for (const [node, { atMs }] of this.#failedTargets) {
-      if (world.clock.nowMs() - atMs > TARGET_PAUSES.stableMs) this.#failedTargets.delete(node)
-    }
-    const peers = candidates
-      .filter(({ id }) => id !== self?.id && this.#isInService(id))
-      .map((peer) => ({ ...peer, isAvoided: !this.#mayGetWorkers(peer.id) }))
     if (!self) return
+    const peers = this.#peersOf(self, candidates)
     const workers = {
       all: () => this.#movables(hosts.workers.all()),
       some: (idleMax: number) => {
@@ -119,27 +119,22 @@ export class Balancer {
     for (const batch of batches) void this.#moveInTurn(batch)
   }
 
-  /** Gossip suspects a starved node now and then. A node that was out of service for another reason returns as a new one. */
-  #isInService(node: string): boolean {
-    const exclusion = this.#deps.placer.exclusion(node)
-    return exclusion === undefined || exclusion === 'suspect'
-  }
-
-  #mayGetWorkers(node: string): boolean {
-    const { placer, world } = this.#deps
-    const isPaused = world.clock.nowMs() < (this.#failedTargets.get(node)?.untilMs ?? 0)
-    return !isPaused && !this.#init.isSuspect?.(node) && placer.exclusion(node) === undefined
-  }
-
-  /** To a node that is starved of CPU time, any store seems slow, and only moves help its workers. */
-  get #isStoreSlow(): boolean {
-    return this.#init.isStoreSlow?.() === true && this.#init.stretch() < STARVED_STRETCH
-  }
-
-  #onTargetFailed(node: string): void {
-    const atMs = this.#deps.world.clock.nowMs()
-    const backoff = this.#failedTargets.get(node)?.backoff ?? new Backoff(TARGET_PAUSES)
-    this.#failedTargets.set(node, { backoff, atMs, untilMs: atMs + backoff.delayMs(0) })
+  #peersOf(self: Candidate, candidates: readonly Candidate[]): Peer[] {
+    const { gate } = this.#deps
+    const peers = candidates
+      .map((peer) => ({ peer, ...gate.standingOf(peer.id) }))
+      // Gossip suspects a starved node now and then. A node that was out of service for another reason returns as a new one.
+      .filter(
+        ({ peer, grade, why }) =>
+          peer.id !== self.id && (grade === 'good' || grade === 'doubtful' || why === 'suspect'),
+      )
+    const hasRoom = ({ load }: Candidate): boolean => !isAbove(USHER.below, load)
+    const needsDoubtful =
+      !hasRoom(self) && !peers.some(({ peer, grade }) => grade === 'good' && hasRoom(peer))
+    return peers.map(({ peer, grade }) => ({
+      ...peer,
+      isAvoided: grade !== 'good' && !(grade === 'doubtful' && needsDoubtful),
+    }))
   }
 
   /** The load of this node, less the workers that an operator is moving away. */
@@ -172,32 +167,56 @@ export class Balancer {
   }
 
   async #moveInTurn(batch: Batch): Promise<void> {
-    const { clock } = this.#deps.world
     for (const move of batch.moves) {
-      const isTooCostly = batch.why === 'rebalance' && this.#isStoreSlow
-      const isOver = this.#init.isPaused() || isTooCostly || clock.nowMs() > batch.untilMs
-      if (isOver || !this.#mayGetWorkers(move.to) || !(await this.#move(move, batch.why))) {
+      if (!(await this.#mayGoOn(batch)) || !(await this.#move(move, batch.why))) {
         this.#rebalancer.giveUp(batch)
         return
       }
-      this.#rebalancer.arrived(move, clock.nowMs())
+      this.#rebalancer.arrived(move, this.#deps.world.clock.nowMs())
     }
+  }
+
+  async #mayGoOn({ why, to, untilMs }: Batch): Promise<boolean> {
+    const { gate, world } = this.#deps
+    const isOptional = why === 'rebalance'
+    if (isOptional && (this.#init.onlyUshers() || !(await this.#init.isStoreFit()))) return false
+    if (this.#init.isPaused() || world.clock.nowMs() > untilMs) return false
+    const { grade } = gate.standingOf(to)
+    return grade === 'good' || (grade === 'doubtful' && !isOptional)
+  }
+
+  /** The nodes that were not compared, with the reason. */
+  #excluded(compared: readonly CandidateCost[]): CandidateCost[] {
+    const all = this.#deps.placer.candidates()
+    const scale = scaleOf(all.map(({ load }) => load))
+    return all.flatMap(({ id, load, loadAgeMs }) => {
+      const { why } = this.#deps.gate.standingOf(id)
+      if (why === undefined || compared.some((each) => each.id === id)) return []
+      return {
+        id,
+        cost: machineCost(load, all.length, scale),
+        marginal: 0,
+        loadAgeMs,
+        excluded: why,
+      }
+    })
   }
 
   /** Whether the worker has moved. The mover logs why it has not. */
   async #move({ worker, to, costs }: MoveProposal, why: Decision['why']): Promise<boolean> {
-    const { mover, placer, world } = this.#deps
+    const { mover, placer, gate, world } = this.#deps
+    const candidates = [...costs, ...this.#excluded(costs)]
     const atMs = world.clock.wallMs()
     const by = this.#init.node
     try {
       const id = parseWorkerId(worker)
-      await mover.move(id, to, { atMs, subject: worker, why, by, candidates: costs, chosen: to })
+      await mover.move(id, to, { atMs, subject: worker, why, by, candidates, chosen: to })
       placer.sentTo(to, id)
-      this.#failedTargets.delete(to)
+      gate.onMoved(to)
       return true
     } catch (error) {
       // A refusal has cost the worker nothing.
-      if (toAriesError(error).code === 'ARIES_E_MOVE_ABORTED') this.#onTargetFailed(to)
+      if (toAriesError(error).code === 'ARIES_E_MOVE_ABORTED') gate.onMoveAborted(to)
       return false
     }
   }

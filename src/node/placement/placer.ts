@@ -10,6 +10,7 @@ import type { OwnerRecord } from '../../store/store.ts'
 import type { HostAddress } from '../../wire/headers.ts'
 import type { MoveReport } from '../../wire/rpc.ts'
 import type { Affinities, UnreportedWorkers } from './affinities.ts'
+import { type Gate, GRADES, type Grade, NO_HOST, NOT_REGISTERED } from './gate.ts'
 
 /** The expected use of a new worker of the class: the mean of the existing ones and a default one. */
 function demandOfClass(className: string, loads: Iterable<LoadVector>): Demand {
@@ -25,11 +26,6 @@ function demandOfClass(className: string, loads: Iterable<LoadVector>): Demand {
   return { ...WORKER_DEMAND, ...mean, loop: mean.cpu }
 }
 
-const NO_HOST = 'no host process'
-const NOT_REGISTERED = 'not registered'
-const SICK = 'sick'
-/** A node that returns from a sickness gets workers until it has so many. */
-const RETURNING_WORKERS_MAX = 3
 /** Reasons that can pass by themselves, as after a pause of the node. */
 const PASSING = new Set<string | undefined>([NO_HOST, NOT_REGISTERED, 'suspect', 'unreachable'])
 /** Reasons that an operator set: draining, cordoned, and `perNodeMax` of the class, also in a refusal of the node. */
@@ -110,6 +106,7 @@ const DECISIONS_REMEMBERED = { workersMax: 10_000, perWorkerMax: 5 }
 
 interface PlacerDeps {
   readonly membership: Membership
+  readonly gate: Gate
   readonly affinities: Affinities
   readonly unreportedWorkers: UnreportedWorkers
   readonly world: World
@@ -159,19 +156,9 @@ export class Placer {
     return found
   }
 
-  /** Why no worker may be sent to the node now. Undefined: it may. */
+  /** See `Gate.exclusion`. */
   exclusion(node: string): string | undefined {
-    const member = this.#deps.membership.member(node)
-    if (member?.state !== 'alive') return member?.state ?? 'unknown'
-    // Checked first, because a restart passes, while the reasons below last until an operator acts.
-    if (member.meta.hostPorts.length === 0) return NO_HOST
-    if (member.meta.draining) return 'draining'
-    if (member.meta.cordoned) return 'cordoned'
-    if (member.meta.incarnation === 0) return NOT_REGISTERED
-    const { sickness } = member.meta
-    if (sickness !== 'returning') return sickness === 'out' ? SICK : undefined
-    const workers = (member.load?.workers ?? 0) + this.#deps.unreportedWorkers.count(node)
-    return workers < RETURNING_WORKERS_MAX ? undefined : SICK
+    return this.#deps.gate.exclusion(node)
   }
 
   /** Whether a node besides that one could take a worker now. A sick one does if no other does. */
@@ -179,7 +166,7 @@ export class Placer {
     return this.#deps.membership
       .members()
       .filter(({ id, role }) => role === 'node' && id !== node)
-      .some(({ id }) => (this.exclusion(id) ?? SICK) === SICK)
+      .some(({ id }) => this.#deps.gate.standingOf(id).grade !== 'closed')
   }
 
   /** Asks the store for what a decision about the worker needs. Must be awaited before. */
@@ -208,10 +195,12 @@ export class Placer {
   failover(id: WorkerId, lastOwner: string, refused: Refusals = new Map()): Decision {
     const decision = this.#decide(id, 'failover', refused)
     const standby = this.#standbyOf(id, lastOwner, refused)
-    return this.#countSent(
-      id,
-      standby === undefined ? decision : { ...decision, why: 'standby', chosen: standby },
-    )
+    const isGood = (node: string | undefined): boolean =>
+      node !== undefined && this.#deps.gate.standingOf(node).grade === 'good'
+    // The copy saves one load of the state, which does not make up for a doubtful node.
+    if (standby === undefined || (!isGood(standby) && isGood(decision.chosen)))
+      return this.#countSent(id, decision)
+    return this.#countSent(id, { ...decision, why: 'standby', chosen: standby })
   }
 
   /**
@@ -248,7 +237,10 @@ export class Placer {
     return hosts
   }
 
-  /** A node that returns from a sickness would get its whole share of standbys, and lose it with its third worker. */
+  /**
+   * A node that returns from a sickness would get its whole share of standbys, and lose it with its third worker. A doubtful
+   * node keeps its standbys, because each change of these nodes copies states anew.
+   */
   #openNodes(): KnownMember[] {
     return this.#deps.membership
       .members()
@@ -281,7 +273,8 @@ export class Placer {
       })
       demand = { ...idle, ...leaving.work }
     }
-    const chooseDespite = (ignored?: string): ReturnType<typeof choose> =>
+    const { gate } = this.#deps
+    const chooseUpTo = (worst: Grade): ReturnType<typeof choose> =>
       choose(candidates, demand, {
         random: this.#deps.world.random,
         sample: this.#init.candidates(),
@@ -289,17 +282,22 @@ export class Placer {
         local: this.#init.node,
         refused,
         excluded: (node) => {
-          const reason = leaving && node === this.#init.node ? 'moves off' : this.exclusion(node)
-          return reason === ignored ? undefined : reason
+          if (leaving && node === this.#init.node) return 'moves off'
+          const { grade, why } = gate.standingOf(node)
+          return GRADES.indexOf(grade) > GRADES.indexOf(worst) ? why : undefined
         },
         affinity: this.#deps.affinities.of(id),
       })
-    let choice = chooseDespite()
     const { meta } = this.#deps.membership.member(this.#init.node) ?? {}
     // A sick node is better than none, unless the worker would only change one for another.
     const isFleeing = leaving !== undefined && meta?.sickness === 'out' && !meta.draining
-    const hasSick = choice.costs.some(({ excluded }) => excluded === SICK)
-    if (choice.chosen === undefined && hasSick && !isFleeing) choice = chooseDespite(SICK)
+    const lesser: Grade[] = isFleeing ? ['doubtful'] : ['doubtful', 'sick']
+    let choice = chooseUpTo('good')
+    for (const grade of lesser) {
+      if (choice.chosen !== undefined) break
+      if (candidates.some((node) => gate.standingOf(node.id).grade === grade))
+        choice = chooseUpTo(grade)
+    }
     return {
       atMs: this.#deps.world.clock.wallMs(),
       subject: formatWorkerId(id),

@@ -27,6 +27,8 @@ const ROUND_MS = 250
 /** How often a change is tried while the store is up. The node may not have noticed an outage at the first failure. */
 const TRIES_MAX = 3
 const RETRY_MS = 1_000
+/** By this time, the other nodes have had a stage for long enough to show how its code fares. */
+const STEADY_MS = 7_000
 
 export interface ParticipantDeps extends TwoCodesDeps {
   readonly deploy: Pick<Deploy, 'enqueue' | 'announceTrial'>
@@ -58,6 +60,7 @@ export class Participant {
   #reached: Stage | undefined
   #failure: string | undefined
   #isCancelled = false
+  #stageBeganMs = 0
   #staying: StayingWorkers = { count: 0, names: [] }
 
   constructor(deps: ParticipantDeps, init: ParticipantInit, order: TrialOrder) {
@@ -73,6 +76,12 @@ export class Participant {
   /** The node has accepted or undone the new code. */
   get isDone(): boolean {
     return this.#reached !== undefined && isAtLeast(this.#reached, 'undone')
+  }
+
+  /** Whether the nodes of the trial have run the same mixture of old and new code for a while. */
+  get isSteady(): boolean {
+    const isOld = this.#deps.world.clock.nowMs() - this.#stageBeganMs >= STEADY_MS
+    return this.codes !== undefined && isOld && this.info.stage !== 'starting'
   }
 
   async run(): Promise<void> {
@@ -110,6 +119,7 @@ export class Participant {
           info: { ...own, stage: ownStage, term, leader, isOver: order.info.isOver },
         }
       : order
+    if (this.info.stage !== own.stage) this.#stageBeganMs = this.#deps.world.clock.nowMs()
     return true
   }
 

@@ -37,6 +37,11 @@ export class Trials {
     return this.#participant?.codes?.dividesNewWorkers === true
   }
 
+  /** See `Participant.isSteady`. */
+  get isSteady(): boolean {
+    return this.#participant?.isSteady === true
+  }
+
   /** Begins a trial that this node leads. Throws `ARIES_E_TRIAL_RUNS`. */
   start(plan: Pick<TrialInfo, 'nodes' | 'generation' | 'durationMs'>): TrialInfo {
     const { node } = this.#init

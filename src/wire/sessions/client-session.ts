@@ -1,6 +1,9 @@
 import type { Duplex } from 'node:stream'
 import type { AriesError } from '../../base/errors.ts'
 import { formatWorkerId, type WorkerId } from '../../base/identity.ts'
+import { hashText } from '../../base/rendezvous.ts'
+import { cachedNowMs } from '../../net/time.ts'
+import type { Sample, Sampler } from '../../sickness/sampler.ts'
 import { HEADER, type HostAddress, type OwnerAddress } from '../headers.ts'
 import type { Links } from '../links.ts'
 import type { OwnerSearch } from '../owner-search.ts'
@@ -82,6 +85,7 @@ interface HostSessionLinkInit {
   readonly to: HostAddress
   readonly hello: Extract<Frame, { type: 'hello' }>
   readonly connectTimeoutMs: number
+  readonly sampler?: Sampler | undefined
   readonly onFrame: (link: HostSessionLink, frame: Frame) => void
   readonly onClosed: (link: HostSessionLink, why: string) => void
 }
@@ -92,6 +96,7 @@ const CONGESTED_BYTES = 8 * 1024 * 1024
 /** Carries the frames of all sessions of this shard with one host. */
 export class HostSessionLink {
   readonly node: string
+  readonly sampler: Sampler | undefined
   readonly sessions = new Set<ClientSession>()
   /** Gossip found the node dead. */
   isDown = false
@@ -112,6 +117,7 @@ export class HostSessionLink {
   constructor(init: HostSessionLinkInit) {
     const { links, to, connectTimeoutMs: timeoutMs } = init
     this.node = to.node
+    this.sampler = init.sampler
     this.#init = init
     this.send(init.hello)
     const options = {
@@ -225,6 +231,8 @@ const CLIENT_BYTES_MAX = 48 * 1024 * 1024
  * afterwards. If another worker crashes the hosts, it is in quarantine by then.
  */
 const RESUMABLE_FACTOR = 2
+/** A larger message is slow on any network, so it is not sampled. */
+const SAMPLED_BYTES_MAX = 65_536
 
 /** All that another front needs to go on with a session. */
 export interface MovedSession {
@@ -243,6 +251,8 @@ interface InMessage {
   readonly n: number
   readonly data: string | Uint8Array
   readonly bytes: number
+  /** Times the message until the host has acknowledged it. */
+  readonly sample: Sample | undefined
 }
 
 /**
@@ -346,11 +356,23 @@ export class ClientSession {
   /** Numbers a message of the client, sends it and keeps it until it is acknowledged. */
   take(data: string | Uint8Array): void {
     this.#lastMessage += 1
-    const message = { n: this.#lastMessage, data, bytes: data.length }
+    const message = {
+      n: this.#lastMessage,
+      data,
+      bytes: data.length,
+      sample: this.#sample(data.length),
+    }
     this.#unacked.push(message)
     this.#unackedBytes += message.bytes
     this.#sendToHost()
     this.updateFlow()
+  }
+
+  #sample(bytes: number): Sample | undefined {
+    const sampler = this.link?.sampler
+    if (!sampler?.isDue() || bytes > SAMPLED_BYTES_MAX) return undefined
+    const work = { kind: `messages for ${this.id.class}`, unit: hashText(this.id.key) }
+    return sampler.begin(work, cachedNowMs())
   }
 
   #sendToHost(): void {
@@ -368,7 +390,9 @@ export class ClientSession {
     this.client?.acknowledge?.(n)
     let count = 0
     while (count < this.#unacked.length && this.#unacked[count]!.n <= n) {
-      this.#unackedBytes -= this.#unacked[count]!.bytes
+      const { bytes, sample } = this.#unacked[count]!
+      this.#unackedBytes -= bytes
+      sample?.end(cachedNowMs())
       count += 1
     }
     if (count === 0) return
@@ -443,6 +467,8 @@ export class ClientSession {
   }
 
   detach(): void {
+    // The further wait is not the fault of this host.
+    for (const { sample } of this.#unacked) sample?.end(cachedNowMs())
     this.link?.sessions.delete(this)
     this.link = undefined
     this.#relaysPings = false

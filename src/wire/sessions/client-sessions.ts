@@ -7,6 +7,7 @@ import { AriesError, forClient, fromBody, toAriesError } from '../../base/errors
 import { parseWorkerId, type WorkerId } from '../../base/identity.ts'
 import { limitError, limitReached } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
+import type { Sampler } from '../../sickness/sampler.ts'
 import type { OwnerAddress } from '../headers.ts'
 import type { Links } from '../links.ts'
 import { type FailedAttempt, OwnerSearch } from '../owner-search.ts'
@@ -26,6 +27,8 @@ interface SessionsDeps {
   readonly links: Links
   readonly owners: Owners
   readonly stats: SessionsStats
+  /** Draws samples of the messages to a node. */
+  readonly samplerOf?: (node: string) => Sampler
 }
 
 export interface SessionsStats {
@@ -187,6 +190,7 @@ export class ClientSessions {
       links: this.#deps.links,
       to: owner,
       hello: this.#hello,
+      sampler: this.#deps.samplerOf?.(owner.node),
       connectTimeoutMs: this.#limits.connectTimeoutMs,
       onFrame: (from, frame) => this.#frame(from, frame),
       onClosed: (closed, why) => {
@@ -277,7 +281,7 @@ export class ClientSessions {
       }
       session.detach()
       const what = session.opening ? 'opened the session' : 'handled a message of the client'
-      const message = `the host process of ${link.node} died while it ${what}`
+      const message = `the link to the host process of ${link.node} broke while it ${what}: that process has died, or the network to it is bad`
       const error = new AriesError('ARIES_E_PROCESS_DIED', message)
       limitReached('fixed.sessionCrashes', message)
       // After 1012 the client would resume its session and send the message again.

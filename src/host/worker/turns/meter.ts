@@ -92,6 +92,8 @@ const MEASURED_EVERY = 32
 const MEASURED_AFTER_MS = 2
 /** And for the start of a worker and its first event, which follow each other at once, and load what it keeps. */
 const MEASURED_FIRST = 2
+/** A turn blocks if its synchronous part takes so long. */
+const BLOCKING_MS = 50
 
 /** The turns of all workers of a host, and the event loop time of their synchronous parts. */
 export class HostWork {
@@ -107,6 +109,15 @@ export class HostWork {
   readonly counts = new TurnCounts()
   #lastTurns = 0
   #lastBusyMs = 0
+  /** The turns that have blocked, less the others. */
+  blockingLead = 0
+
+  /** Whether most turns since the last call have blocked the event loop. */
+  takeBlocking(): boolean {
+    const doMostBlock = this.blockingLead > 0
+    this.blockingLead = 0
+    return doMostBlock
+  }
 
   /**
    * Divides the process's CPU time since the last call among the workers. What the event loop did not spend in turns
@@ -196,6 +207,7 @@ export class WorkerMeter {
     this.#busyMs += ms
     this.#work.turns++
     this.#work.busyMs += ms
+    this.#work.blockingLead += ms >= BLOCKING_MS ? 1 : -1
     if (this.#heapBefore === undefined) return
     // A negative difference means that the garbage collector ran during the turn.
     const grown = this.#work.heapBytes!() - this.#heapBefore
