@@ -101,7 +101,7 @@ export class StatsSampler {
         // A running or waiting turn will change the figures again, and so does the end of its work.
         active.delete(name)
         const isChanging =
-          worker.load + worker.background.size > 0 || staysFor(worker) === 'response'
+          worker.load + worker.background.size > 0 || staysFor(worker, nowMs) === 'response'
         active.set(name, isChanging ? 0 : nowMs)
       } else if (nowMs - reportedMs >= SETTLED_MS) {
         worker.meter.settle(rates)
@@ -117,7 +117,7 @@ export class StatsSampler {
     const cannotMove = this.#deps.moves.cannotMove(worker)
     const standby = this.#deps.feeds.standbyOf(worker)
     const { traffic } = meter
-    const stays = staysFor(worker)
+    const stays = staysFor(worker, nowMs)
     return {
       class: worker.id.class,
       key: worker.id.key,

@@ -249,7 +249,6 @@ export function nodeParts(
       isIsolated: (id) => hosts.isIsolated(id),
       isAhead: (host) => host.generation > hosts.generation,
       isDeclared: (name) => classes().has(name),
-      mayFinish: () => finishTimeoutMs() !== undefined,
       hostsStartOnDemand: init.isDev,
     },
   )

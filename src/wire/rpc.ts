@@ -111,8 +111,8 @@ export interface WorkerInfo extends WorkerId {
   readonly released?: true
   /** Why it cannot move now; undefined when it can move. */
   readonly cannotMove?: string
-  /** Why rebalancing leaves it where it is: a move would restart its application, or take its state from a running response. */
-  readonly staysFor?: 'application' | 'response'
+  /** Why rebalancing leaves it where it is: a move would restart its application, take its state from a running response, or wait for a long event. */
+  readonly staysFor?: 'application' | 'response' | 'event'
   /** The peers it exchanges the most messages with: other workers, tasks and fronts. */
   readonly traffic?: readonly WorkerTraffic[]
 }

@@ -200,6 +200,11 @@ export class SpoiledHost {
     return this.ipc.call('move', { id, to, awaitsTurn }) as Promise<MoveReport>
   }
 
+  /** Resolves with undefined if the move gives way. */
+  moveForBalance(id: WorkerId, to: HostAddress): Promise<unknown> {
+    return this.ipc.call('move', { id, to, awaitsTurn: false, isOptional: true })
+  }
+
   async request(id: WorkerId, init: RequestInit & { path?: string } = {}): Promise<Answer> {
     const response = await fetch(`http://127.0.0.1:${this.port}${init.path ?? '/'}`, {
       ...init,

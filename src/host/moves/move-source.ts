@@ -10,7 +10,7 @@ import type { HostAddress, OwnerAddress } from '../../wire/headers.ts'
 import type { MoveReport } from '../../wire/rpc.ts'
 import { releaseState } from '../../worker/release.ts'
 import type { OpenWorker } from '../worker/open-worker.ts'
-import { PAUSE_MS_MAX } from '../worker/running-work.ts'
+import { hasLongWork, PAUSE_MS_MAX } from '../worker/running-work.ts'
 import { packSessions } from '../worker/sessions/carried.ts'
 import type { DatabaseSource, FileProof } from '../worker/sql/shared-file.ts'
 import type { Mail } from '../worker/turns/mailbox.ts'
@@ -58,8 +58,8 @@ interface MoveSourceInit {
   readonly turnBudgetMs: number
   readonly fenceTimeoutMs: number
   readonly requestTimeoutMs: number
-  /** Set if the move gives way to running work. `commandMs`: see `isBusy`. */
-  readonly patience?: { readonly commandMs: number } | undefined
+  /** Set if the move gives way to running work. `commandMs`: see `isBusy`. `isOptional`: see `MoveOrder`. */
+  readonly patience?: { readonly commandMs: number; readonly isOptional: boolean } | undefined
 }
 
 export class MoveSource {
@@ -205,6 +205,11 @@ export class MoveSource {
       this.#timers.get(name)?.cancel()
       if (delayMs === undefined) return
       const ring = (): void => {
+        // The target is not to blame for a worker that does not come to rest.
+        if (this.#init.patience?.isOptional && this.#core.phase === 'fence') {
+          this.#giveWay()
+          return
+        }
         if (name === 'phase')
           limitReached(this.#core.phaseLimit, 'a move took too long, and was aborted')
         this.#handle({ type: 'timer', name })
@@ -223,10 +228,16 @@ export class MoveSource {
       this.#pause(whole, pausedMs)
       return
     }
+    const { commandMs, isOptional } = patience
+    if (isOptional && hasLongWork(worker, pausedMs)) {
+      this.#giveWay()
+      return
+    }
     const timer = clock.after(PAUSE_MS_MAX, () => {
-      // Timers of an interleaving worker may write without a gap. A turn that runs alone blocks the clients anyway.
+      // A turn that runs alone blocks the clients anyway, so a move that has to happen waits for it.
+      // Timers of an interleaving worker may write without a gap.
       const { exclusive, interleaves } = worker.running
-      if (!exclusive && (interleaves || worker.bindingEvents.length > 0)) this.#giveWay()
+      if (exclusive ? isOptional : interleaves || worker.bindingEvents.length > 0) this.#giveWay()
     })
     // The requests of an application hold no move, so there would be no quiet moment to wait for.
     if (worker.isApplication) {
@@ -234,7 +245,8 @@ export class MoveSource {
       return
     }
     worker.instance.endWaits()
-    const hasResponse = (): boolean => worker.streams.hasResponse(patience.commandMs)
+    const mayFinish = !isOptional || worker.config.finishTimeoutMs !== undefined
+    const hasResponse = (): boolean => mayFinish && worker.streams.hasResponse(commandMs)
     const decide = (): void => {
       if (this.#core.phase !== 'fence') return
       if (hasResponse()) this.#giveWay()

@@ -16,7 +16,7 @@ import type { Reserve, ServedToHost } from '../control/control-loop.ts'
 import type { HostSessions } from '../sessions/sessions.ts'
 import type { ClassLoader } from '../worker/class-loader.ts'
 import type { OpenWorker } from '../worker/open-worker.ts'
-import { isBusy } from '../worker/running-work.ts'
+import { endsSoon, isBusy } from '../worker/running-work.ts'
 import type { Mail } from '../worker/turns/mailbox.ts'
 import type { WorkerTable } from '../worker/worker-table.ts'
 import { HostConnection, MoveLinks, NO_HANDLERS } from './host-link.ts'
@@ -55,6 +55,8 @@ export interface MoveOrder {
   readonly commandAgeMs?: number | undefined
   /** The worker stays if it is busy: see `isBusy`. */
   readonly isPatient?: boolean | undefined
+  /** Nothing depends on the move, so the worker stays if it has long work of any kind: see `staysFor`. */
+  readonly isOptional?: boolean | undefined
 }
 
 export class Moves {
@@ -104,7 +106,7 @@ export class Moves {
 
   /** Moves a worker to another host. See `MoveSource.run` for the results. */
   async move(order: MoveOrder): Promise<MoveReport | undefined> {
-    const { id, to, awaitsTurn, commandAgeMs = 0, isPatient = false } = order
+    const { id, to, awaitsTurn, commandAgeMs = 0, isPatient = false, isOptional = false } = order
     const name = formatWorkerId(id)
     const commandMs = this.#deps.clock.nowMs() - commandAgeMs
     const { node, host } = this.#setup
@@ -116,8 +118,10 @@ export class Moves {
     this.#leaving.set(name, to.node)
     this.#deps.table.active.note(name)
     try {
-      const background = this.#deps.table.awake.get(name)?.background
-      if (background && background.size > 0) await background.settled()
+      const awake = this.#deps.table.awake.get(name)
+      if (awake && isOptional) {
+        if (!(await endsSoon(awake, this.#deps.clock))) return undefined
+      } else if (awake && awake.background.size > 0) await awake.background.settled()
       const reused = this.#links.take(to)
       const link = reused ?? (await this.#links.connect(to))
       // Only after the wait, because the worker may have fallen asleep or left in the meantime.
@@ -137,6 +141,7 @@ export class Moves {
       const { requestTimeoutMs = 0 } = classes.configs.get(id.class) ?? {}
       const turnBudgetMs = this.#setup.move.turnBudgetMs + (awaitsTurn ? requestTimeoutMs : 0)
       const limits = { ...this.#setup.move, turnBudgetMs, requestTimeoutMs }
+      const patience = isPatient || isOptional ? { commandMs, isOptional } : undefined
       const source = new MoveSource(
         {
           worker,
@@ -148,7 +153,7 @@ export class Moves {
           handOver: (left, owner) => this.#handOver(left, owner, commandMs),
           onReclaimed: (of, epoch) => controlLoop.tell('arrived', { id: of, epoch }),
         },
-        { node, incarnation, host, to, ...limits, patience: isPatient ? { commandMs } : undefined },
+        { node, incarnation, host, to, ...limits, patience },
         { link, isReused: reused !== undefined },
       )
       return await source.run()

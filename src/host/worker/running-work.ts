@@ -1,4 +1,5 @@
 /** Whether a move would harm the clients of a worker now: see docs/reference/running-work.md. */
+import { type Clock, sleep } from '../../base/world.ts'
 import type { WorkerInfo } from '../../wire/rpc.ts'
 import type { OpenWorker } from './open-worker.ts'
 import type { Turn } from './turns/turn.ts'
@@ -7,6 +8,8 @@ import type { Turn } from './turns/turn.ts'
 const LONG_EVENT_MS = 500
 /** A move that may be put off keeps clients waiting for at most this long. With less, a busy worker would never move. */
 export const PAUSE_MS_MAX = 700
+/** An optional move looks this often whether the events that it waits for have ended. */
+const LOOK_EVERY_MS = 5
 
 /** Whether a response that began before `commandMs` still needs the worker here, or a long event runs. */
 export function isBusy(worker: OpenWorker, commandMs: number, nowMs: number): boolean {
@@ -19,8 +22,30 @@ export function isBusy(worker: OpenWorker, commandMs: number, nowMs: number): bo
   return worker.streams.hasResponse(commandMs) || worker.running.all.some(isEarlyRequest)
 }
 
-export function staysFor(worker: OpenWorker): WorkerInfo['staysFor'] {
+/** Whether a turn, an event or work of `waitUntil` has run for so long that an optional move does not wait for it. */
+export function hasLongWork({ turnMs, background }: OpenWorker, nowMs: number): boolean {
+  return Math.max(turnMs, background.runningMs(nowMs)) >= LONG_EVENT_MS
+}
+
+/** Why an optional move leaves the worker where it is. */
+export function staysFor(worker: OpenWorker, nowMs: number): WorkerInfo['staysFor'] {
   if (worker.isApplication) return 'application'
   const mayFinish = worker.config.finishTimeoutMs !== undefined
-  return mayFinish && worker.streams.hasResponse() ? 'response' : undefined
+  if (mayFinish && worker.streams.hasResponse()) return 'response'
+  return hasLongWork(worker, nowMs) ? 'event' : undefined
+}
+
+/**
+ * Whether the work that runs now ends soon. Only time tells whether a young event is a long one, so the worker goes on
+ * serving meanwhile. Later events do not count, because a busy worker is never without one.
+ */
+export async function endsSoon(worker: OpenWorker, clock: Clock): Promise<boolean> {
+  const beganMs = clock.nowMs()
+  const turns = worker.running.all
+  for (let nowMs = beganMs; !hasLongWork(worker, nowMs); nowMs = clock.nowMs()) {
+    const hasEarlierWork = worker.background.runningMs(nowMs) > nowMs - beganMs
+    if (!hasEarlierWork && !turns.some((turn) => worker.running.has(turn))) return true
+    await sleep(clock, LOOK_EVERY_MS)
+  }
+  return false
 }

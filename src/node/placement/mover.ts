@@ -19,7 +19,7 @@ type Target = { readonly node: string; readonly host: string; readonly port: num
 type LocalReason = 'deploy' | 'rebalance' | 'retire'
 
 /** An optional move has not happened, which is no failure. */
-class GaveWay extends AriesError {}
+export class GaveWay extends AriesError {}
 
 interface MoverDeps {
   readonly membership: Membership
@@ -40,8 +40,6 @@ interface MoverInit {
   readonly isAhead: (host: HostProcess) => boolean
   /** Whether the configuration declares the class. */
   readonly isDeclared: (className: string) => boolean
-  /** Whether the configuration has `finishTimeoutMs`. */
-  readonly mayFinish: () => boolean
   /** Whether the host processes of other nodes start with their first worker. */
   readonly hostsStartOnDemand: boolean
 }
@@ -87,7 +85,8 @@ export class Mover {
 
   /**
    * Throws `ARIES_E_MOVE_REFUSED` when the move could not begin, and `ARIES_E_MOVE_ABORTED` when the worker
-   * continues here after all. Does nothing when it is already on `to`. `wait`: the move gives way to running work.
+   * continues here after all. Throws `GaveWay` when a move for balance meets running work.
+   * Does nothing when it is already on `to`. `wait`: the move gives way to running work.
    */
   async move(id: WorkerId, to: string, decision: Decision, wait?: MoveWait): Promise<MoveReport> {
     const open = this.#deps.open.get(id)
@@ -150,9 +149,8 @@ export class Mover {
     try {
       // A deploy and a drain would get stuck on a worker that stays.
       const order = { id, to: target, awaitsTurn: why === 'deploy' || why === 'drain' }
-      const isOptional = why === 'rebalance' || why === 'retire'
-      const report = await (isOptional
-        ? this.#moveUnlessBusy(source, order)
+      const report = await (this.#isOptional(id, why, source)
+        ? moveUnlessBusy(source, order)
         : moveWhenFree(source, order, wait))
       this.#done++
       if (decision) this.#deps.placer.remember(id, decision)
@@ -183,13 +181,11 @@ export class Mover {
     }
   }
 
-  /** A response may have begun since the last report of the host. A known one has not counted, as against `pin`. */
-  async #moveUnlessBusy(source: HostProcess, order: MoveOrder): Promise<MoveReport> {
-    const isKnown = source.workers.get(formatWorkerId(order.id))?.staysFor !== undefined
-    const isPatient = this.#init.mayFinish() && !isKnown
-    const report = await source.call('move', { ...order, isPatient })
-    if (!report) throw new GaveWay('ARIES_E_MOVE_REFUSED', 'the worker has begun a long response')
-    return report
+  /** A worker has to leave a process that is about to end, and a node that a rule of its class forbids, such as `pin`. */
+  #isOptional(id: WorkerId, why: Decision['why'] | LocalReason, source: HostProcess): boolean {
+    if (why === 'retire') return !source.retiring
+    const isMisplaced = this.#deps.affinities.of(id)?.whyNot?.(this.#init.node) !== undefined
+    return why === 'rebalance' && !isMisplaced
   }
 
   #target(to: string): Target {
@@ -208,6 +204,13 @@ export class Mover {
     if (port === undefined) throw refused(`node ${to} has no host process now`)
     return { node: to, host: member.host, port }
   }
+}
+
+/** Long work may have begun since the last report of the host. */
+async function moveUnlessBusy(source: HostProcess, order: MoveOrder): Promise<MoveReport> {
+  const report = await source.call('move', { ...order, isOptional: true })
+  if (report) return report
+  throw new GaveWay('ARIES_E_MOVE_REFUSED', 'the worker has begun a long event or response')
 }
 
 async function moveWhenFree(

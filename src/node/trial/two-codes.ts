@@ -292,7 +292,7 @@ export class TwoCodes {
           (worker) =>
             worker.class === name &&
             !worker.cannotMove &&
-            !worker.staysFor &&
+            (!worker.staysFor || worker.staysFor === 'event') &&
             !onNew.includes(formatWorkerId(worker)),
         )
         .map((worker) => ({

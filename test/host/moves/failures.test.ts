@@ -44,6 +44,35 @@ t.test('a required move waits for a turn beyond the budget', async (t) => {
   t.match([await slow, await required], [{ status: 200 }, { toEpoch: 2 }])
 })
 
+t.test('an optional move gives way to a long turn, whenever that begins', async (t) => {
+  const [host, outside] = [await hostOf(t), await Outside.start(t)]
+  const hold = async (name: string) => {
+    const answer = host.request(a, { path: `/?do=hold&at=${outside.at(name)}` })
+    await until('the turn runs', () => outside.awaits(name))
+    return { answer }
+  }
+  let late: ReturnType<typeof hold> | undefined
+  const target = new FakeTarget(async ({ type }, it, socket) => {
+    if (type !== 'prepare') return
+    late = hold('late')
+    await late
+    it.say(socket, { type: 'prepared', classVersion: 0, takesPacked: true })
+  })
+  t.teardown(() => target.stop())
+  const to = await target.start('n2')
+
+  const early = await hold('early')
+  t.equal(await host.moveForBalance(a, to), undefined)
+  t.equal(target.connections, 0, 'the move has not begun')
+  outside.answer('early')
+  t.match(await early.answer, { status: 200 })
+
+  t.equal(await host.moveForBalance(a, to), undefined)
+  outside.answer('late')
+  t.match(await (await late!).answer, { status: 200 })
+  t.match(await host.store.owner(a), { node: 'n1', epoch: 1 })
+})
+
 t.test('a deletion ends the move', async (t) => {
   const host = await hostOf(t)
   const silent = new FakeTarget(() => undefined)
