@@ -97,6 +97,11 @@ export class Plan {
     if (affinity?.others) this.#spread.add(classOf(worker))
   }
 
+  /** What the worker costs on this node, with its unmet preferences. */
+  costHere(worker: Movable): number {
+    return this.#removed(worker, worker.demand)
+  }
+
   /** The cost of the worker's unmet preferences on the node. */
   placeCost({ affinity }: Movable, node: Peer): number {
     return placeCost(affinity, node, this.pricing.nMachines)

@@ -11,7 +11,8 @@
  *    busier node.
  *
  * The hysteresis decides whether a peer gets its share. Then it gets all of it, which leaves the two far from the next move.
- * One rule damps: a worker that has just moved stays (`rests`).
+ * Two rules damp: a difference must have lasted unless it is urgent (`patience.ts`), and a worker that has just come stays
+ * (`rests`).
  */
 
 import { type Random, sample } from '../base/world.ts'
@@ -30,7 +31,8 @@ import {
   usageOf,
   workersPerLoop,
 } from './cost.ts'
-import { ALIKE_TIMES, COMPARED_MAX, LOOP_FULL } from './limits.ts'
+import { COMPARED_MAX, LASTING_MS, LOOP_FULL } from './limits.ts'
+import type { Patience } from './patience.ts'
 import { expectedMoveMs, isMisplaced, Plan } from './plan.ts'
 import { sharesOf } from './shares.ts'
 import type { Demand, Movable, MoveProposal, Peer } from './types.ts'
@@ -53,7 +55,9 @@ const FAR_LESS_BUSY = 0.5
 const SATURATED_MOVES_MAX = 3
 /** A worker counts as idle if it does less than this part of the mean work of the node's workers. */
 const IDLE_PART = 0.2
-/** A slower or smaller node keeps work up to this utilisation. Emptying it would take many moves of small workers, for little gain. */
+/** Clients feel this difference between two event loops. */
+const CLEARLY_LESS_BUSY = 0.2
+/** Up to this utilisation hardly a request waits, so a move would gain nothing. */
 const EASY_LOOP = 0.25
 const USED: readonly Resource[] = ['work', 'memory', 'connections', 'io']
 
@@ -66,6 +70,8 @@ export interface RebalanceOptions {
   readonly movesMax: number
   /** Least time that a worker stays after it was opened here. */
   readonly residencyMsMin: number
+  /** Absent: every difference counts at once. */
+  readonly patience?: Patience
 }
 
 /**
@@ -136,7 +142,13 @@ function followPreferences({ plan, options }: RoundContext, workers: readonly Mo
     // Two workers that talk to each other would otherwise change places in every round.
     if (!mustLeave && options.random.next() * ROUNDS_UNSEEN >= 1) continue
     const here = mustLeave ? Number.POSITIVE_INFINITY : plan.placeCost(worker, plan.self)
-    const better = plan.peers.filter((peer) => plan.placeCost(worker, peer) < here)
+    // The preference alone must be worth the move, or each passing difference in load would tip it.
+    const most = mustLeave ? here : here - saving * plan.costHere(worker)
+    // Traffic may shift again, while a rule of the class lasts.
+    const hasRule = mustLeave || worker.affinity.near || worker.affinity.others
+    const better = plan.peers.filter(
+      (peer) => plan.placeCost(worker, peer) < most && (hasRule || !rests(plan, worker, peer)),
+    )
     const peer = sample(options.random, better, better.length).find((one) =>
       savesEitherWay(plan, worker, one, saving),
     )
@@ -147,20 +159,14 @@ function followPreferences({ plan, options }: RoundContext, workers: readonly Mo
 /** `users`: the workers whose dearest resource is work. */
 function evenOutWork(round: RoundContext, users: readonly Movable[]): void {
   const { plan, options } = round
-  const offer = offerOf(round, 'work', users)
-  for (const peer of offer.owed.keys()) if (copesBeside(plan.self, peer)) offer.owed.delete(peer)
+  // Where nobody waits, a share is not made up with a crowd of workers that hardly work.
+  const worth = isEasy(plan.self) ? users.filter((worker) => !isIdle(worker, plan.self)) : users
+  const offer = offerOf(round, 'work', worth)
   handOver(round, offer, (worker, peer, fits) => {
     if (peer.isSaturated && !peer.isNew && plan.movesTo(peer) >= SATURATED_MOVES_MAX) return false
     const saving = leastSaving(neededLead('work', peer, options), options)
     return plan.pays(worker, peer, fits ? undefined : saving, uncounted(worker))
   })
-}
-
-/** Whether this node is the slower or smaller one, but has an easy time with its work. */
-function copesBeside({ load }: Peer, peer: Peer): boolean {
-  const isWeaker =
-    (peer.slowness ?? 1) < 1 || load.cpuCapacity * ALIKE_TIMES < peer.load.cpuCapacity
-  return isWeaker && meanLoop(load) < EASY_LOOP && !isOverloaded(load)
 }
 
 /** A difference in memory, connections or I/O slows nothing down yet, so each move must save the hysteresis. */
@@ -201,10 +207,45 @@ function isSlight({ plan, options }: RoundContext, { demand }: Movable, peer: Pe
   return size * plan.pricing.scale.workers * loopsOf(peer.load) <= leastGap(options)
 }
 
-/** A worker that has just moved stays, unless the peer has just joined or its event loop is far less busy. */
+/**
+ * A worker that has just moved stays, and so does a young one, which may end before its move has paid. They go only to a
+ * peer that has just joined, or whose event loop is far less busy.
+ */
 function rests({ self }: Plan, worker: Movable, peer: Peer): boolean {
-  if (!worker.hasJustMoved || peer.isNew) return false
-  return meanLoop(self.load) - meanLoop(peer.load) <= FAR_LESS_BUSY
+  if (peer.isNew || loopLead(self, peer) > FAR_LESS_BUSY) return false
+  return worker.hasJustMoved === true || worker.ageMs < LASTING_MS
+}
+
+/** By how much the event loop of the peer is less busy than that of this node. */
+function loopLead(self: Peer, peer: Peer): number {
+  return meanLoop(self.load) - meanLoop(peer.load)
+}
+
+/** Whether the clients of the workers that would go there have anything to gain, and nothing to lose. */
+function mayGain(
+  resource: Resource,
+  { plan: { self }, options }: RoundContext,
+  peer: Peer,
+): boolean {
+  if (peer.isNew) return true
+  if (resource !== 'work') return loopLead(self, peer) > -CLEARLY_LESS_BUSY
+  return !isEasy(self) && !options.patience?.suspectsShortJob
+}
+
+function isEasy({ load }: Peer): boolean {
+  return meanLoop(load) < EASY_LOOP && !isOverloaded(load)
+}
+
+function isIdle({ demand }: Movable, { load }: Peer): boolean {
+  return (demand.loop ?? 0) <= (IDLE_PART * load.loop) / Math.max(1, load.workers)
+}
+
+/** A node that has joined will stay, and the clients of a full node cannot wait. */
+function isUrgent(resource: Resource, self: Peer, peer: Peer): boolean {
+  if (peer.isNew) return true
+  if (resource !== 'work') return false
+  const isFull = meanLoop(self.load) > LOOP_FULL && loopLead(self, peer) > CLEARLY_LESS_BUSY
+  return isFull || peer.isRelief === true
 }
 
 /** By how much less the resource must cost on the peer, as a fraction of a node. */
@@ -228,16 +269,15 @@ function offerOf(round: RoundContext, resource: Resource, users: readonly Movabl
   const total = totalDemand(users.map(({ demand }) => demand))
   const whole = sizeOf(round.plan, resource, total)
   const size = ({ demand }: Movable): number => sizeOf(round.plan, resource, demand) / whole
-  const owed = whole > 0 ? owedShares(round, resource, total) : new Map()
+  const owed = lasting(round, resource, whole > 0 ? owedShares(round, resource, total) : new Map())
   return { owed, size, workers: sortedBy(users, (worker) => -size(worker)) }
 }
 
 function numberOffer(round: RoundContext, lightest: readonly Movable[]): Offer {
   const all = { ...NO_DEMAND, workers: Math.max(1, round.plan.self.load.workers) }
-  const owed = owedShares(round, 'workers', all)
+  const owed = lasting(round, 'workers', owedShares(round, 'workers', all))
   // Idle workers would go first. Saturated nodes and full event loops have no time for moves that bring nothing now.
-  const loopPerWorker = round.plan.self.load.loop / all.workers
-  if ((lightest[0]?.demand.loop ?? 0) <= IDLE_PART * loopPerWorker) {
+  if (lightest[0] && isIdle(lightest[0], round.plan.self)) {
     for (const peer of owed.keys()) {
       if (peer.isSaturated || meanLoop(peer.load) > LOOP_FULL) owed.delete(peer)
     }
@@ -245,18 +285,22 @@ function numberOffer(round: RoundContext, lightest: readonly Movable[]): Offer {
   return { owed, size: () => 1 / all.workers, workers: lightest }
 }
 
+/** The shares if the difference has lasted or is urgent, and otherwise none. */
+function lasting(round: RoundContext, resource: Resource, owed: Offer['owed']): Offer['owed'] {
+  const isOverdue = [...owed.keys()].some((peer) => isUrgent(resource, round.plan.self, peer))
+  const debt = isOverdue ? 'urgent' : owed.size > 0 ? 'usual' : 'none'
+  return round.options.patience?.hasLasted(resource, debt) === false ? new Map() : owed
+}
+
 /** The parts of `total` that this node owes to the peers that have enough of a lead, at least half of it beyond doubt. */
-function owedShares(
-  { plan, options, part }: RoundContext,
-  resource: Resource,
-  total: Demand,
-): Map<Peer, number> {
+function owedShares(round: RoundContext, resource: Resource, total: Demand): Map<Peer, number> {
+  const { plan, options, part } = round
   const own = plan.level(resource, plan.self, total)
   const levels = plan.peers.map((peer) => plan.level(resource, peer, total))
   const owed = new Map<Peer, number>()
   for (const [i, share] of sharesOf(own, levels).entries()) {
     const peer = plan.peers[i]!
-    if (share === 0 || peer.isBusy) continue
+    if (share === 0 || peer.isBusy || !mayGain(resource, round, peer)) continue
     const lead = own.height - levels[i]!.height
     const sureLead = own.height - plan.level(resource, peer, total, peer.doubt).height
     const needed = neededLead(resource, peer, options)
@@ -295,9 +339,9 @@ function handOver(
     const peers = takers(worker, false)
     if (peers.length === 0) continue
     // By chance alone, the only worker of a starved node could wait for half a minute.
-    const isUrgent = plan.proposals.length === 0 && peers.every(({ isRelief }) => isRelief)
+    const isStarved = plan.proposals.length === 0 && peers.every(({ isRelief }) => isRelief)
     const owedWorkers = sum(owed.values()) / size(worker)
-    if (!roundsUp(isUrgent ? owedWorkers * URGENT_TIMES : owedWorkers, random)) return
+    if (!roundsUp(isStarved ? owedWorkers * URGENT_TIMES : owedWorkers, random)) return
     send(worker, peers)
   }
 }

@@ -1,6 +1,7 @@
 /** The rebalancing of one node from round to round. A node and the simulators only carry out its moves. */
 
 import { Outlook } from './outlook.ts'
+import { Patience } from './patience.ts'
 import { type OwnWorkers, proposeRound, type Round, type RoundOptions } from './round.ts'
 import type { Demand, Movable, MoveProposal, Peer } from './types.ts'
 import { WorkerMeans } from './worker-means.ts'
@@ -33,6 +34,7 @@ export interface RoundInput {
 export class Rebalancer {
   readonly #outlook = new Outlook()
   readonly #means = new WorkerMeans()
+  readonly #patience = new Patience()
   /** Those that have not ended, by target. */
   readonly #batches = new Map<string, Batch>()
   /** By worker, oldest first. */
@@ -47,6 +49,8 @@ export class Rebalancer {
     const { nowMs, workers } = input
     this.#forgetOrigins(input)
     this.#giveUpOverdue(nowMs)
+    const patience = this.#patience
+    patience.update(input.self.load, nowMs)
     const expected = this.#outlook.update(input.self, this.#withDealings(input.peers), nowMs)
     const { self } = expected
     const peers = expected.peers.filter(({ isAvoided }) => !isAvoided)
@@ -59,7 +63,7 @@ export class Rebalancer {
         return isCpuTelling(peers) ? usual : usual.map(withoutCpu)
       },
     }
-    const { why, proposals } = proposeRound(self, peers, own, options)
+    const { why, proposals } = proposeRound(self, peers, own, { ...options, patience })
     if (proposals.length === 0) return []
     // The workers take their CPU along, even if it was left out of the decision.
     const demands = new Map(usual.map(({ id, demand }) => [id, demand]))
@@ -79,13 +83,24 @@ export class Rebalancer {
 
   arrived(move: MoveProposal, nowMs: number): void {
     this.#outlook.arrived(move, nowMs)
-    if (move === this.#batches.get(move.to)?.moves.at(-1)) this.#batches.delete(move.to)
+    this.#endBatchAfter(move)
+  }
+
+  /** The move has given way to the worker's running work. The rest of its batch goes on. */
+  skipped(move: MoveProposal): void {
+    // A move of an overdue batch has been given up already.
+    this.#outlook.givenUp(this.#underWayTo(move.to).filter((one) => one === move))
+    this.#endBatchAfter(move)
   }
 
   /** The moves of the batch that have not arrived will not happen. */
   giveUp({ to }: Batch): void {
     this.#outlook.givenUp(this.#underWayTo(to))
     this.#batches.delete(to)
+  }
+
+  #endBatchAfter(move: MoveProposal): void {
+    if (move === this.#batches.get(move.to)?.moves.at(-1)) this.#batches.delete(move.to)
   }
 
   #begin(all: readonly MoveProposal[], why: Batch['why'], nowMs: number): Batch[] {

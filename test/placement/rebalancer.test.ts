@@ -201,7 +201,11 @@ t.test(
     const self = { ...busy(0.6), cpu: 8 }
     t.strictSame(new Rounds().run({ self, other: { ...self, cpu: 5.1 } }, 10), [])
     const stuck = { self: { ...self, loop: 1 }, other: { ...self, loop: 0.1 } }
-    t.equal(new Rounds().run(stuck).length, 3, 'a full event loop is relieved, a little at a time')
+    t.equal(
+      new Rounds().run(stuck, 8).length,
+      3,
+      'a full event loop is relieved, a little at a time',
+    )
   },
 )
 
@@ -244,6 +248,6 @@ t.test('a saturated node with a small quota gets work, but no more than it can d
     return workOf(node.run({ self: throttled(0.6, 1), other: throttled(0.15, 0.2) }, rounds))
   }
   t.equal(given(3, 20), 0, 'one of three workers would need more than its quota')
-  const work = given(10, 1)
+  const work = given(10, 8)
   t.ok(work > 0 && work < 0.21, `${work} of the work, where a fifth fills it`)
 })

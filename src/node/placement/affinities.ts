@@ -41,11 +41,12 @@ export class Affinities {
     this.#init = init
   }
 
-  /** The affinity of a worker that is here or to be placed. `traffic`: as reported by its host. */
-  of(id: WorkerId, traffic: WorkerFigures['traffic'] = []): Affinity | undefined {
+  /** The affinity of a worker that is here or to be placed. `reported`: its traffic, from its host. */
+  of(id: WorkerId, reported: WorkerFigures['traffic'] = []): Affinity | undefined {
     const config = this.#init.config().classes.get(id.class)
     if (!config) return undefined
     const { near, pin, spread, perNodeMax } = config
+    const traffic = withNodes(reported)
     if (!near && !pin && !spread && perNodeMax === undefined && traffic.length === 0) {
       return undefined
     }
@@ -55,7 +56,7 @@ export class Affinities {
       }),
       ...(near && { near: this.#near(near, id) }),
       ...(spread && { others: (node: string) => this.#countOthers(node, id) }),
-      traffic: this.#withNodes(traffic),
+      traffic,
     }
   }
 
@@ -159,22 +160,13 @@ export class Affinities {
     this.#owners.set(name, { node, atMs: this.#deps.clock.nowMs() })
     if (this.#owners.size > OWNERS_MAX) this.#owners.delete(this.#owners.keys().next().value!)
   }
+}
 
-  #withNodes(traffic: NonNullable<WorkerFigures['traffic']>): readonly Traffic[] {
-    return traffic.map(({ node, address, messagesPerSecond, bytesPerSecond }) => ({
-      nodes: node === undefined ? this.#nodesAt(address) : [node],
-      messagesPerSecond,
-      bytesPerSecond,
-    }))
-  }
-
-  /** A front is not a node: its traffic counts for every node on its machine. */
-  #nodesAt(address: string | undefined): string[] {
-    const members = this.#deps.membership.members()
-    return members
-      .filter(({ role, host }) => role === 'node' && host === address)
-      .map(({ id }) => id)
-  }
+/** The traffic of a front crosses a socket on any node, even on its own machine, so it draws a worker nowhere. */
+function withNodes(traffic: NonNullable<WorkerFigures['traffic']>): readonly Traffic[] {
+  return traffic.flatMap(({ node, messagesPerSecond, bytesPerSecond }) =>
+    node === undefined ? [] : [{ nodes: [node], messagesPerSecond, bytesPerSecond }],
+  )
 }
 
 /** The workers that this node has sent to others since their last load reports. */
