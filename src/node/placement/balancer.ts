@@ -20,8 +20,10 @@ import type { Hosts } from '../processes/hosts.ts'
 import type { KnownWorker } from '../processes/worker-view.ts'
 import type { Affinities } from './affinities.ts'
 import type { Gate } from './gate.ts'
-import type { Mover } from './mover.ts'
+import { GaveWay, type Mover } from './mover.ts'
 import type { Placer } from './placer.ts'
+
+type Outcome = 'moved' | 'gave way' | 'failed'
 
 interface BalancerDeps {
   readonly placer: Placer
@@ -168,11 +170,13 @@ export class Balancer {
 
   async #moveInTurn(batch: Batch): Promise<void> {
     for (const move of batch.moves) {
-      if (!(await this.#mayGoOn(batch)) || !(await this.#move(move, batch.why))) {
+      const outcome = (await this.#mayGoOn(batch)) ? await this.#move(move, batch.why) : 'failed'
+      if (outcome === 'failed') {
         this.#rebalancer.giveUp(batch)
         return
       }
-      this.#rebalancer.arrived(move, this.#deps.world.clock.nowMs())
+      if (outcome === 'gave way') this.#rebalancer.skipped(move)
+      else this.#rebalancer.arrived(move, this.#deps.world.clock.nowMs())
     }
   }
 
@@ -202,8 +206,8 @@ export class Balancer {
     })
   }
 
-  /** Whether the worker has moved. The mover logs why it has not. */
-  async #move({ worker, to, costs }: MoveProposal, why: Decision['why']): Promise<boolean> {
+  /** The mover logs why a move has failed. */
+  async #move({ worker, to, costs }: MoveProposal, why: Decision['why']): Promise<Outcome> {
     const { mover, placer, gate, world } = this.#deps
     const candidates = [...costs, ...this.#excluded(costs)]
     const atMs = world.clock.wallMs()
@@ -213,11 +217,12 @@ export class Balancer {
       await mover.move(id, to, { atMs, subject: worker, why, by, candidates, chosen: to })
       placer.sentTo(to, id)
       gate.onMoved(to)
-      return true
+      return 'moved'
     } catch (error) {
+      if (error instanceof GaveWay) return 'gave way'
       // A refusal has cost the worker nothing.
       if (toAriesError(error).code === 'ARIES_E_MOVE_ABORTED') gate.onMoveAborted(to)
-      return false
+      return 'failed'
     }
   }
 }
