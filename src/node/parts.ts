@@ -81,6 +81,7 @@ export function nodeParts(
     membership: gossip,
     unreportedWorkers,
     doubtOf: (id) => member.sickWatch.checkup.doubtOf(id, world.clock.nowMs()),
+    onlyWarns: () => config().sickMembers === 'warn',
     clock: world.clock,
   })
   const placer = new Placer(

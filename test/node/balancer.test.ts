@@ -62,6 +62,7 @@ async function movesOf(situation: Situation = {}): Promise<number[]> {
       }),
     },
     doubtOf: () => (isOtherSuspect?.(second()) ? 'it may be sick' : undefined),
+    onlyWarns: () => false,
     clock,
   } as never)
   const balancer = new Balancer(

@@ -24,8 +24,7 @@ async function drain(works: number[], loads: Partial<LoadVector>[]): Promise<num
   const gate = new Gate({
     membership,
     unreportedWorkers,
-    doubtOf: () => undefined,
-    clock: realWorld.clock,
+    doubtOf: () => undefined, onlyWarns: () => false, clock: realWorld.clock,
   } as never)
   const placer = new Placer(
     {

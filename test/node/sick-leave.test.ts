@@ -117,7 +117,7 @@ function membershipOf(...metas: Partial<MemberMeta>[]) {
 
 function placerOf(...metas: Partial<MemberMeta>[]): Placer {
   const deps = { membership: membershipOf(...metas), unreportedWorkers: { count: () => 0 } }
-  const gate = new Gate({ ...deps, doubtOf: () => undefined, clock: realWorld.clock } as never)
+  const gate = new Gate({ ...deps, doubtOf: () => undefined, onlyWarns: () => false, clock: realWorld.clock } as never)
   return new Placer({ ...deps, gate } as never, {
     node: 'n1',
     candidates: () => 3,

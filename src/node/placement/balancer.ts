@@ -124,7 +124,7 @@ export class Balancer {
   #peersOf(self: Candidate, candidates: readonly Candidate[]): Peer[] {
     const { gate } = this.#deps
     const peers = candidates
-      .map((peer) => ({ peer, ...gate.standingOf(peer.id) }))
+      .map((peer) => ({ peer, ...gate.standingOf(peer.id, true) }))
       // Gossip suspects a starved node now and then. A node that was out of service for another reason returns as a new one.
       .filter(
         ({ peer, grade, why }) =>
@@ -185,7 +185,7 @@ export class Balancer {
     const isOptional = why === 'rebalance'
     if (isOptional && (this.#init.onlyUshers() || !(await this.#init.isStoreFit()))) return false
     if (this.#init.isPaused() || world.clock.nowMs() > untilMs) return false
-    const { grade } = gate.standingOf(to)
+    const { grade } = gate.standingOf(to, isOptional)
     return grade === 'good' || (grade === 'doubtful' && !isOptional)
   }
 
@@ -194,7 +194,7 @@ export class Balancer {
     const all = this.#deps.placer.candidates()
     const scale = scaleOf(all.map(({ load }) => load))
     return all.flatMap(({ id, load, loadAgeMs }) => {
-      const { why } = this.#deps.gate.standingOf(id)
+      const { why } = this.#deps.gate.standingOf(id, true)
       if (why === undefined || compared.some((each) => each.id === id)) return []
       return {
         id,

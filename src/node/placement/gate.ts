@@ -28,6 +28,8 @@ interface GateDeps {
   readonly unreportedWorkers: Pick<UnreportedWorkers, 'count'>
   /** See `Checkup.doubtOf`. */
   readonly doubtOf: (node: string) => string | undefined
+  /** Whether `sickMembers` is `warn`. */
+  readonly onlyWarns: () => boolean
   readonly clock: Clock
 }
 
@@ -39,11 +41,12 @@ export class Gate {
     this.#deps = deps
   }
 
-  standingOf(node: string): Standing {
+  /** `isForBalance`: the worker has a node, and may as well stay there. */
+  standingOf(node: string, isForBalance = false): Standing {
     const closed = this.#whyClosed(node)
     if (closed !== undefined) return { grade: 'closed', why: closed }
     if (this.#isSick(node)) return { grade: 'sick', why: 'sick' }
-    const doubt = this.#doubtOf(node)
+    const doubt = isForBalance || !this.#deps.onlyWarns() ? this.#doubtOf(node) : undefined
     return doubt === undefined ? GOOD : { grade: 'doubtful', why: `in doubt: ${doubt}` }
   }
 
