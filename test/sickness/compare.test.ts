@@ -1,8 +1,9 @@
 import t from 'tap'
-import { compare } from '../../src/sickness/compare.ts'
+import { compare, compareNode } from '../../src/sickness/compare.ts'
 import { Window } from '../../src/sickness/figures.ts'
 import { decodeReport, encodeReport, REPORT_BYTES_MAX } from '../../src/sickness/report.ts'
 import { Sampler } from '../../src/sickness/sampler.ts'
+import { NodeWork } from '../../src/sickness/witnesses.ts'
 
 const FAILS = Number.POSITIVE_INFINITY
 const HOW = { work: 'commits', others: 'on the other nodes', weight: 1 }
@@ -15,7 +16,7 @@ function windowOf(msOf: (worker: number, round: number) => number): Window {
       const ms = msOf(unit, round)
       const result = ms === FAILS ? 'failed' : 'done'
       window.add({
-        id: 20 * round + unit,
+        id: 0.5 + 20 * round + unit,
         kind: 'commits',
         unit,
         ms: ms === FAILS ? 1 : ms,
@@ -79,6 +80,58 @@ t.test('the chance of bad keys is judged by all peers, also by the worst ones', 
     windowOf((worker, round) => (worker < keys && round > 5 ? FAILS : 2))
   const peers = [0, 0, 0, 0, 4, 5].map((keys) => failing(keys).figures)
   t.equal(compare(failing(6), () => peers, HOW)?.level, 'worse')
+})
+
+t.test(
+  'workers are slow long before they are late, but not by a few keys or a burst',
+  async (t) => {
+    const slownessOf = (own: Parameters<typeof windowOf>[0], peersMs = 5) =>
+      compareNode(windowOf(own), () => [windowOf(() => peersMs).figures], HOW)?.slowness
+    t.equal(
+      slownessOf(() => 60),
+      'commits take 60 ms, against 5 ms on the other nodes',
+    )
+    t.equal(
+      slownessOf(() => 14),
+      undefined,
+      'a few milliseconds',
+    )
+    t.equal(
+      slownessOf(() => 140, 100),
+      undefined,
+      'a somewhat slower machine',
+    )
+    t.equal(
+      slownessOf((worker) => (worker < 8 ? 400 : 5)),
+      undefined,
+      'slow keys',
+    )
+    t.equal(
+      slownessOf((_, round) => (round > 16 ? 400 : 5)),
+      undefined,
+      'a burst',
+    )
+  },
+)
+
+t.test('workers that have failed on one node are no evidence against the next', async (t) => {
+  const work = new NodeWork()
+  let [id, nowMs] = [0.5, 0]
+  /** Of 45 workers, the first 15 fail, and are on that node. */
+  const levelAt = (node: string) => {
+    for (let round = 0; round < 4; round++) {
+      for (let unit = 0; unit < 45; unit++) {
+        const result = unit < 15 ? 'failed' : 'done'
+        const outcome = { id: id++, kind: 'requests', unit, ms: 2, result } as const
+        work.add(unit < 15 ? node : `n${2 + (unit % 2)}`, outcome)
+      }
+      nowMs += 3_000
+      work.endRound(nowMs, () => false)
+    }
+    return work.findings(() => true).get(node)?.level
+  }
+  t.equal(levelAt('n1'), 'clear')
+  t.equal(levelAt('n2'), 'well')
 })
 
 t.test('without a peer that has such work, nothing is said', async (t) => {

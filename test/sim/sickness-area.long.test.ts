@@ -1,10 +1,28 @@
 import t from 'tap'
-import { healthyArea, runBadPath, runSmallSite, sicknessArea } from '../simulator/sickness-area.ts'
+import {
+  healthyArea,
+  hoursArea,
+  runBadPath,
+  runQuietSite,
+  runSmallSite,
+  sicknessArea,
+} from '../simulator/sickness-area.ts'
 
 t.test('no member of a healthy cluster leaves', async (t) => {
   for (let seed = 1; seed <= 8; seed++) {
     const { violations } = healthyArea.runSeed(seed)
     t.same(violations, [], `npm run sim -- --area healthy --seeds 1 --from ${seed}`)
+  }
+})
+
+t.test('no member of a quiet cluster leaves in an hour', async (t) => {
+  t.same(hoursArea.runSeed(1).violations, [], 'npm run sim -- --area hours --seeds 1 --from 1')
+})
+
+t.test('a quiet node that fails everything leaves within two minutes', async (t) => {
+  for (let seed = 1; seed <= 5; seed++) {
+    const seconds = runQuietSite(seed, 1.5)
+    t.ok(seconds <= 120, `after ${seconds.toFixed(0)} s`)
   }
 })
 

@@ -12,7 +12,7 @@ import {
 import { placementArea } from './placement-area.ts'
 import { rebalanceArea } from './rebalance-area.ts'
 import { requestsArea } from './requests-area.ts'
-import { healthyArea, sicknessArea } from './sickness-area.ts'
+import { healthyArea, hoursArea, sicknessArea } from './sickness-area.ts'
 
 /** All areas of `npm run sim`. */
 export const areas: readonly SimArea[] = [
@@ -28,5 +28,6 @@ export const areas: readonly SimArea[] = [
   ...scriptedAreas,
   addressesArea,
   healthyArea,
+  hoursArea,
   sicknessArea,
 ]

@@ -8,6 +8,9 @@ import { Draw, describe, drawSituation, SMALL_SITE } from './sickness/situation.
 import { TROUBLES } from './sickness/troubles.ts'
 
 const HEALTHY_MS = 60_000
+/** In the area `hours`, a trouble lasts for this long, and then the next one begins. */
+const EPISODE_MS = 300_000
+const EPISODES = 12
 const WARM_MS = 12_000
 const FAULT_MS = 30_000
 /** Long enough for a relapse, also if the probes prolong the first pause. */
@@ -44,6 +47,29 @@ export const healthyArea = {
       left: Number(out !== undefined),
       paths: run.paths.size,
     })
+  },
+} satisfies SimArea
+
+export const hoursArea = {
+  name: 'hours',
+  about: 'an hour of a quiet, healthy cluster, whose troubles come and go; 168 seeds are a week',
+  runSeed(seed: number): SeedResult {
+    const draw = new Draw(seededRandom(seed))
+    const run = new Run(draw, { ...drawSituation(draw, 4, 3), perSecond: draw.scale(0.3, 10) })
+    const { traffic } = run
+    const { chooseKey } = traffic
+    run.say(describe(run.situation))
+    const out = () => run.changes.find(({ sickness }) => sickness === 'out')
+    for (let episode = 0; episode < EPISODES && !out(); episode++) {
+      const name = draw.one(namesOf(TROUBLES))
+      run.say(name)
+      TROUBLES[name](run)
+      run.pass(EPISODE_MS, () => out() !== undefined)
+      traffic.troubles.clear()
+      traffic.chooseKey = chooseKey
+    }
+    if (out()) run.fail(`${out()!.member.id} has left`)
+    return resultOf(run, { left: Number(out() !== undefined) })
   },
 } satisfies SimArea
 
@@ -105,6 +131,17 @@ export function runFault(seed: number, kind: FaultKind) {
       (it) => it.sickness === 'out' && it.member.machine !== machine,
     ),
   }
+}
+
+/** All code fails on one machine of three, whose workers get so many requests in all. Returns the seconds until it leaves. */
+export function runQuietSite(seed: number, perSecond: number): number {
+  const situation = { ...SMALL_SITE, classes: SMALL_SITE.classes.slice(0, 1), perSecond }
+  const run = new Run(new Draw(seededRandom(seed)), situation)
+  const [machine] = run.members.machines
+  run.pass(WARM_MS)
+  begin(run, machine!, 'disk')
+  run.pass(LONG_FAULT_MS, () => run.members.nodes[0]!.checkup.sickness === 'out')
+  return secondsUntil(run, machine!, 'out')
 }
 
 /** One machine of three has the fault. Returns the figures of `SeedResult.times`. */
