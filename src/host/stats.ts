@@ -117,6 +117,7 @@ export class StatsSampler {
     const cannotMove = this.#deps.moves.cannotMove(worker)
     const standby = this.#deps.feeds.standbyOf(worker)
     const { traffic } = meter
+    const broughtBytes = Math.round(meter.broughtBytes)
     const stays = staysFor(worker, nowMs)
     return {
       class: worker.id.class,
@@ -131,6 +132,7 @@ export class StatsSampler {
       ...(this.#deps.hasSiblings ? { loopShare: meter.loopShare } : {}),
       ioBytesPerSecond: meter.ioBytesPerSecond,
       allocatedBytes: Math.round(meter.allocatedBytes),
+      ...(broughtBytes > 0 ? { broughtBytes } : {}),
       ageMs: Math.round(nowMs - meter.openedMs),
       sessions: worker.sessions.size,
       queued: worker.mailbox.size,
@@ -146,7 +148,7 @@ export class StatsSampler {
 }
 
 function figuresOf(sleeper: Sleeper, nowMs: number): WorkerFigures {
-  const { name, epoch, seq, stateBytes, sections, openedMs, isVacant } = sleeper
+  const { name, epoch, seq, stateBytes, sections, openedMs, broughtBytes, isVacant } = sleeper
   return {
     ...parseWorkerId(name),
     epoch,
@@ -157,6 +159,7 @@ function figuresOf(sleeper: Sleeper, nowMs: number): WorkerFigures {
     cpuShare: 0,
     ioBytesPerSecond: 0,
     allocatedBytes: 0,
+    ...(broughtBytes > 0 ? { broughtBytes } : {}),
     ageMs: Math.round(nowMs - openedMs),
     sessions: 0,
     queued: 0,

@@ -90,3 +90,26 @@ t.test('estimates allocations from a sample of turns', async (t) => {
   much.sample({ perBusyMs: 1, perTurnMs: 0 })
   t.ok(much.allocatedBytes < 0.4 * before, 'long ago is mostly free again')
 })
+
+t.test('a worker has brought trouble until its turns have been good for a while', async (t) => {
+  const meterOf = () => new WorkerMeter({ clock: new VirtualClock(), work: new HostWork() })
+  const movedFrom = ({ badShare }: WorkerMeter): WorkerMeter => {
+    const meter = meterOf()
+    meter.onArrived({ heapBytes: 0, badShare })
+    return meter
+  }
+  const source = meterOf()
+  source.onTurnEnded(false)
+  t.notOk(movedFrom(source).hasBroughtTrouble)
+  source.onTurnEnded(true)
+  t.notOk(source.hasBroughtTrouble, 'it began here')
+  const target = movedFrom(source)
+  t.ok(target.hasBroughtTrouble)
+  target.onTurnEnded(false)
+  const woken = meterOf()
+  woken.onWoken(target.trouble!)
+  t.ok(woken.hasBroughtTrouble, 'also after a sleep')
+  for (let turn = 0; turn < 5; turn++) woken.onTurnEnded(false)
+  woken.onTurnEnded(true)
+  t.notOk(woken.hasBroughtTrouble, 'new trouble counts for the node')
+})

@@ -72,6 +72,8 @@ export interface PoolSetup extends ChildSetup {
 export type WorkerFigures = Omit<WorkerInfo, 'node' | 'generation' | 'memoryBytes'> & {
   /** Bytes that its turns allocated in the last minutes: its share of the heap. */
   readonly allocatedBytes: number
+  /** The estimate of its heap that came with its move. */
+  readonly broughtBytes?: number
 }
 
 export interface HostStats {

@@ -58,6 +58,8 @@ interface MoveSourceInit {
   readonly turnBudgetMs: number
   readonly fenceTimeoutMs: number
   readonly requestTimeoutMs: number
+  /** See `MoveOrder`. */
+  readonly heapBytes: number
   /** Set if the move gives way to running work. `commandMs`: see `isBusy`. `isOptional`: see `MoveOrder`. */
   readonly patience?: { readonly commandMs: number; readonly isOptional: boolean } | undefined
 }
@@ -278,7 +280,7 @@ export class MoveSource {
   }
 
   #fence(isWhole: boolean): Fence {
-    const { seq, version, state, sessions } = this.#deps.worker
+    const { seq, version, state, sessions, meter } = this.#deps.worker
     const { sent } = this.#copy
     const whole = isWhole
       ? Array.from(state.sections, ([name, value]) => ({ name, value }))
@@ -287,7 +289,8 @@ export class MoveSource {
     // The worker's own count also shows a section that the copy has missed. But the target does not count those of a file.
     const count = this.#isShared ? sent.count : state.sections.size
     const packed = packSessions(sessions.carry())
-    return { type: 'fence', seq, version, whole, count, digest: sent.value, sessions: packed }
+    const past = { heapBytes: this.#init.heapBytes, badShare: meter.badShare }
+    return { type: 'fence', seq, version, whole, count, digest: sent.value, sessions: packed, past }
   }
 
   async #startCopy(readsFiles: boolean): Promise<void> {

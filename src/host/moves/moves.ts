@@ -51,6 +51,8 @@ export interface MoveOrder {
   readonly to: HostAddress
   /** Waits for the running turn even beyond `move.turnBudgetMs`. Set when the move must succeed. */
   readonly awaitsTurn: boolean
+  /** The estimate of the worker's heap, which only the node has. It goes to the target. Default: 0. */
+  readonly heapBytes?: number | undefined
   /** How long ago the command began that moves the worker. Default: 0. */
   readonly commandAgeMs?: number | undefined
   /** The worker stays if it is busy: see `isBusy`. */
@@ -153,7 +155,7 @@ export class Moves {
           handOver: (left, owner) => this.#handOver(left, owner, commandMs),
           onReclaimed: (of, epoch) => controlLoop.tell('arrived', { id: of, epoch }),
         },
-        { node, incarnation, host, to, ...limits, patience },
+        { node, incarnation, host, to, ...limits, patience, heapBytes: order.heapBytes ?? 0 },
         { link, isReused: reused !== undefined },
       )
       return await source.run()

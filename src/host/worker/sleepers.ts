@@ -5,6 +5,7 @@ import type { Clock } from '../../base/world.ts'
 import { wakeMs } from './alarms/alarm-book.ts'
 import { DueQueue } from './alarms/due-queue.ts'
 import type { LoadedState, OpenWorker } from './open-worker.ts'
+import type { Trouble } from './turns/meter.ts'
 
 /** Obsolete checks and alarms are removed when they outnumber the valid ones by this many. */
 const STALE_MIN = 64
@@ -81,6 +82,9 @@ export interface Sleeper extends Pick<LoadedState, 'epoch' | 'seq' | 'version'> 
   readonly stateBytes: number
   readonly sections: number
   readonly openedMs: number
+  /** See `WorkerMeter`. It may fall asleep before its host has reported that. */
+  readonly broughtBytes: number
+  readonly trouble: Trouble | undefined
   readonly isVacant: boolean
   /** False: it needs its host for its clients, or counts on its node for `perNodeMax` or `spread`. */
   readonly isReleasable: boolean
@@ -104,6 +108,8 @@ export function sleeperOf(worker: OpenWorker): Sleeper {
     stateBytes: state.bytes,
     sections: sections.size,
     openedMs: meter.openedMs,
+    broughtBytes: Math.round(meter.broughtBytes),
+    trouble: meter.trouble,
     isVacant,
     isReleasable: worker.sessions.size === 0 && config.perNodeMax === undefined && !config.spread,
     packed: isSmall ? packr.pack([...sections]).toString('latin1') : undefined,

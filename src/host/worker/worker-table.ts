@@ -246,6 +246,8 @@ export class WorkerTable {
       { ...state, ...this.#init, id, config },
     )
     this.awake.get(worker.name)?.drop('fenced')
+    const trouble = this.#sleepers.get(worker.name)?.trouble
+    if (trouble) worker.meter.onWoken(trouble)
     this.#sleepers.delete(worker.name)
     this.awake.set(worker.name, worker)
     this.active.note(worker.name)

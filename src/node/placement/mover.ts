@@ -148,7 +148,8 @@ export class Mover {
     this.#moving.set(name, to)
     try {
       // A deploy and a drain would get stuck on a worker that stays.
-      const order = { id, to: target, awaitsTurn: why === 'deploy' || why === 'drain' }
+      const awaitsTurn = why === 'deploy' || why === 'drain'
+      const order = { id, to: target, awaitsTurn, heapBytes: source.workers.heapNeededBy(name) }
       const report = await (this.#isOptional(id, why, source)
         ? moveUnlessBusy(source, order)
         : moveWhenFree(source, order, wait))

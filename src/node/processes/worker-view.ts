@@ -60,7 +60,11 @@ export class WorkerView {
     for (const figures of changed) {
       const name = formatWorkerId(figures)
       const before = this.#reports.get(name)
-      const report = { figures, atMs, needs: figures.asleep ? this.#needsOf(before) : undefined }
+      const report = {
+        figures,
+        atMs,
+        needs: figures.asleep ? this.#needsOf(figures, before) : undefined,
+      }
       this.#addToTotals(before, -1)
       this.#addToTotals(report, 1)
       this.#reports.set(name, report)
@@ -105,7 +109,7 @@ export class WorkerView {
   get(name: string): KnownWorker | undefined {
     const report = this.#reports.get(name)
     if (!report) return undefined
-    const { allocatedBytes, ...figures } = report.figures
+    const { allocatedBytes, broughtBytes: _, ...figures } = report.figures
     const memoryBytes = figures.asleep ? 0 : this.#memoryOf(heldBytes(figures), allocatedBytes)
     const ageMs = figures.ageMs + Math.round(this.#nowMs() - report.atMs)
     return { ...figures, ageMs, memoryBytes }
@@ -122,6 +126,12 @@ export class WorkerView {
     const all = this.#allocatedBytes
     const part = all > 0 ? allocatedBytes / all : 1 / Math.max(1, this.#reports.size)
     return Math.round(stateBytes + others * part)
+  }
+
+  /** The heap that the worker needs when it is in use, here or on another host. */
+  heapNeededBy(name: string): number {
+    const report = this.#reports.get(name)
+    return report ? (report.needs?.heapBytes ?? this.#heapOf(report.figures)) : 0
   }
 
   *all(): IterableIterator<KnownWorker> {
@@ -142,11 +152,16 @@ export class WorkerView {
     return found
   }
 
-  #needsOf(last: HostReport | undefined): WakeNeeds {
-    if (last?.needs) return last.needs
-    const allocatedBytes = last?.figures.allocatedBytes ?? 0
+  #heapOf({ allocatedBytes, broughtBytes = 0 }: WorkerFigures): number {
     // The share of the last workers to fall asleep includes the garbage of the others.
-    const heapBytes = Math.min(allocatedBytes, this.#memoryOf(0, allocatedBytes))
+    const ownBytes = Math.min(allocatedBytes, this.#memoryOf(0, allocatedBytes))
+    // A worker that has not been used since its move has not yet loaded what it needs.
+    return Math.max(ownBytes, broughtBytes)
+  }
+
+  #needsOf(sleeper: WorkerFigures, last: HostReport | undefined): WakeNeeds {
+    if (last?.needs) return last.needs
+    const heapBytes = this.#heapOf(last?.figures ?? sleeper)
     return { workers: 1, stateBytes: last ? heldBytes(last.figures) : 0, heapBytes }
   }
 

@@ -114,7 +114,7 @@ t.test(
 )
 
 t.test('sleepers that would not fit on their node wake where there is room', async (t) => {
-  // The balancer could move sleepers before their node releases them, and moved sleepers stay in the list.
+  // The balancer could move sleepers before their node releases them.
   const app = await start(t, 3, 3_600_000)
   const { cluster } = app
   const use = (worker: RemoteWorker) =>
@@ -123,7 +123,10 @@ t.test('sleepers that would not fit on their node wake where there is room', asy
       return self.add()
     })
   for (const node of ['n2', 'n3']) await cluster.post(`/api/nodes/${node}/cordon`)
-  const { pid } = await app.process('host')
+  const allSleep = () =>
+    until('they sleep', async () =>
+      (await cluster.get('/api/workers')).every((one) => one['asleep']),
+    )
   const collector = app.worker('brief')
   const workers = Array.from({ length: 30 }, () => app.worker('brief'))
   for (let i = 0; i < workers.length; i += 5) {
@@ -131,10 +134,17 @@ t.test('sleepers that would not fit on their node wake where there is room', asy
     await collect(collector)
     await Promise.all(workers.slice(i, i + 5).map(use))
     await collect(collector)
-    await until('they sleep', async () =>
-      (await cluster.get('/api/workers')).every((one) => one['asleep']),
-    )
+    await allSleep()
   }
+  // They move to a process that has never seen them at work.
+  t.match(await cluster.post('/api/nodes/n1/deploy', { generation: 2 }), { status: 200 })
+  await allSleep()
+  t.ok((await cluster.get('/api/workers')).length >= workers.length, 'none is released yet')
+  const { pid } = await eventually('the old host has ended', async () => {
+    const { processes } = (await cluster.get('/api/status')).find(({ id }) => id === 'n1')!
+    const hosts = processes.filter(({ role }) => role === 'host')
+    return hosts.every(({ generation }) => generation === 2) ? app.process('host') : undefined
+  })
   for (const node of ['n2', 'n3']) await cluster.post(`/api/nodes/${node}/undrain`)
   await until(
     'those that fit are left',

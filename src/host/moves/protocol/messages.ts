@@ -77,8 +77,15 @@ export const TO_TARGET = {
   /**
    * The mailbox is paused and everything up to `seq` is committed. The target may claim the worker.
    * `whole`: the whole state, if it is small and was not copied before. `sessions`: see `packSessions`.
+   * `past`: see `Past`. A source of 0.7.0 sends none.
    */
-  fence: { seq: count, ...check, whole: optional(sections), sessions: list(record({})) },
+  fence: {
+    seq: count,
+    ...check,
+    whole: optional(sections),
+    sessions: list(record({})),
+    past: optional(record({ heapBytes: figure, badShare: figure })),
+  },
   abort: { why: text },
 } satisfies Shapes
 export type ToTarget = MessageOf<typeof TO_TARGET>

@@ -92,6 +92,7 @@ export type TargetEffect =
       /** Changes by `migrate` that are in `sections` but not in the store. */
       readonly migrated: Changes | undefined
       readonly sessions: CarriedSessions
+      readonly past: Fence['past']
     }
   /** Replaces the timer. Undefined: only cancels it. */
   | { readonly do: 'timer'; readonly delayMs: number | undefined }
@@ -245,7 +246,7 @@ export class Target {
   }
 
   #open(epoch: number, isWhole: boolean, nowMs: number): TargetEffect[] {
-    const { seq, version, sessions } = this.#fence!
+    const { seq, version, sessions, past } = this.#fence!
     const sections = isWhole ? (this.#migrated?.sections ?? this.#replica.sections) : undefined
     const migrated = this.#migrated?.changes
     return [
@@ -253,7 +254,7 @@ export class Target {
       { do: 'announce', epoch },
       // Sent early, so that the source hands over while this node opens the worker.
       send({ type: 'committed', epoch, commitMs: nowMs - this.#claimBeganMs }),
-      { do: 'open', epoch, seq, sections, version, migrated, sessions },
+      { do: 'open', epoch, seq, sections, version, migrated, sessions, past },
       ...this.#end(undefined),
     ]
   }

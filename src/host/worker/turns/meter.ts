@@ -94,6 +94,24 @@ const MEASURED_AFTER_MS = 2
 const MEASURED_FIRST = 2
 /** A turn blocks if its synchronous part takes so long. */
 const BLOCKING_MS = 50
+/** The weight of the last turn in the share of a worker's turns that were bad. */
+const BAD_WEIGHT = 1 / 4
+/** Above this share, a worker has had trouble lately. After one bad turn, six good ones bring it below. */
+const TROUBLE_SHARE = 0.05
+
+/** What the last host of a worker knew about it, and the next one would have to learn again. */
+export interface Past {
+  /** The estimate of its heap. */
+  readonly heapBytes: number
+  /** See `WorkerMeter.badShare`. */
+  readonly badShare: number
+}
+
+/** The trouble of a worker, which outlasts its sleep. */
+export interface Trouble {
+  readonly badShare: number
+  readonly isBrought: boolean
+}
 
 /** The turns of all workers of a host, and the event loop time of their synchronous parts. */
 export class HostWork {
@@ -167,6 +185,10 @@ export class WorkerMeter {
   loopShare = 0
   /** Bytes that its turns allocated in the last minutes. An estimate from a sample of the turns. */
   allocatedBytes = 0
+  /** The estimate of its heap that came with its move. It fades as `allocatedBytes` does. */
+  broughtBytes = 0
+  #badShare = 0
+  #hasBroughtTrouble = false
   #heapBefore: number | undefined
   /** The number of turns that the running measurement stands for. */
   #measuredTurns = 0
@@ -184,6 +206,41 @@ export class WorkerMeter {
     this.#work = deps.work
     this.openedMs = this.#clock.nowMs()
     this.#lastMs = this.openedMs
+  }
+
+  /** The moving share of its turns that failed or were late. */
+  get badShare(): number {
+    return this.#badShare
+  }
+
+  /** Its turns were bad before it moved here, and have been since. They then say nothing about this node. */
+  get hasBroughtTrouble(): boolean {
+    return this.#hasBroughtTrouble
+  }
+
+  /** Undefined: it has none. */
+  get trouble(): Trouble | undefined {
+    if (this.#badShare <= TROUBLE_SHARE) return undefined
+    return { badShare: this.#badShare, isBrought: this.#hasBroughtTrouble }
+  }
+
+  /** The worker has moved here. */
+  onArrived({ heapBytes, badShare }: Past): void {
+    this.broughtBytes = heapBytes
+    this.#badShare = badShare
+    this.#hasBroughtTrouble = badShare > TROUBLE_SHARE
+  }
+
+  /** The worker has woken, and had this trouble when it fell asleep. */
+  onWoken({ badShare, isBrought }: Trouble): void {
+    this.#badShare = badShare
+    this.#hasBroughtTrouble = isBrought
+  }
+
+  /** Call it for each turn other than `start`. `isBad`: it failed, or was late. */
+  onTurnEnded(isBad: boolean): void {
+    this.#badShare += (Number(isBad) - this.#badShare) * BAD_WEIGHT
+    if (this.#badShare <= TROUBLE_SHARE) this.#hasBroughtTrouble = false
   }
 
   /** Call it when a turn begins. */
@@ -227,7 +284,9 @@ export class WorkerMeter {
   /** Updates the figures with the activity since the last call. */
   sample(rates: CpuRates): void {
     const nowMs = this.#clock.nowMs()
-    this.allocatedBytes *= Math.exp((this.#lastMs - nowMs) / ALLOCATED_MS)
+    const keptPart = Math.exp((this.#lastMs - nowMs) / ALLOCATED_MS)
+    this.allocatedBytes *= keptPart
+    this.broughtBytes *= keptPart
     // After a long idle time, the activity is spread over the averaging time at most.
     const leastMs = this.#sampled ? 1 : FIRST_MS
     const elapsedMs = Math.min(MEAN_MS, Math.max(leastMs, nowMs - this.#lastMs))
