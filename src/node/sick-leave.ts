@@ -3,7 +3,6 @@ import type { Clock } from '../base/world.ts'
 import type { Config } from '../config/schema.ts'
 import type { HostSamples } from '../host/control/child-ipc.ts'
 import type { Patient, SickWatch } from '../member/sick-watch.ts'
-import { isOverloaded } from '../placement/cost.ts'
 import { MEMORY_FULL } from '../placement/limits.ts'
 import { roomBelow } from '../placement/memory-limits.ts'
 import type { Condition } from '../sickness/checkup.ts'
@@ -25,7 +24,9 @@ import type { Pools } from './processes/pools.ts'
 
 /** An event loop is full if it is this busy. */
 const FULL_LOOP_MIN = 0.95
-/** The same for the threads of tasks, or for the cores of the machine. */
+/** It is full for lack of CPU time if it waits for a core for this part of the time. */
+const WAITING_SHARE = 0.5
+/** The threads of tasks, or the cores of the machine, are full if they are this busy. */
 const FULL_CORES_SHARE = 0.8
 /** The requests that a known cause has delayed are all reported within this time. */
 const EXCUSED_MS = 3_000
@@ -77,16 +78,16 @@ export class SickLeave implements Patient {
     return this.#deps.watch.checkup.sickness === 'out'
   }
 
-  onSamples({ stats }: HostProcess, { outcomes, commits, doMostTurnsBlock }: HostSamples): void {
+  onSamples(host: HostProcess, { outcomes, commits, doMostTurnsBlock }: HostSamples): void {
     addCommitTimes(this.commitTimes, commits)
     this.#deps.watch.observe(outcomes)
     // The next renewal would show a slow store only after seconds, in which workers would move for balance.
     const waits = ({ kind, result }: Outcome): boolean => kind === COMMITS && result === 'open'
     if (outcomes.some(waits)) void this.#deps.storeHealth.test()
+    const { stats } = host
     if (stats.loop < FULL_LOOP_MIN) return
     // The machine may be at fault if the loop waits for a core, or if all turns wait in synchronous calls, as for a disk.
-    const { own } = this.#deps.load
-    const isHeldByFew = !doMostTurnsBlock && own !== undefined && !isOverloaded(own)
+    const isHeldByFew = this.#deps.load.waitShareOf(host) < WAITING_SHARE && !doMostTurnsBlock
     if (stats.cpu >= COMPUTING_CORES_MIN || isHeldByFew) this.excuse()
   }
 

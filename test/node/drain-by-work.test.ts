@@ -24,7 +24,9 @@ async function drain(works: number[], loads: Partial<LoadVector>[]): Promise<num
   const gate = new Gate({
     membership,
     unreportedWorkers,
-    doubtOf: () => undefined, onlyWarns: () => false, clock: realWorld.clock,
+    doubtOf: () => undefined,
+    onlyWarns: () => false,
+    clock: realWorld.clock,
   } as never)
   const placer = new Placer(
     {

@@ -21,7 +21,14 @@ import { candidate } from '../placement/loads.ts'
 function sickNode() {
   const clock = new VirtualClock()
   const checkup = { sickness: 'out', hasSuspectPeer: () => false, doubtOf: () => undefined }
-  const scene = { checkup, takers: ['n2'], open: { count: 2, classes: [] }, drains: 0, resigns: 0 }
+  const scene = {
+    checkup,
+    takers: ['n2'],
+    open: { count: 2, classes: [] },
+    drains: 0,
+    resigns: 0,
+    waitShare: 0,
+  }
   const run = async () => {
     scene.drains++
     return { left: Array.from({ length: scene.open.count }, () => ({ isOnlyHere: true })) }
@@ -35,7 +42,7 @@ function sickNode() {
       drain: { run },
       hosts: idle,
       pools: idle,
-      load: { speed: 1 },
+      load: { speed: 1, waitShareOf: () => scene.waitShare },
       open: scene.open,
       placer: { standbyHosts: () => scene.takers.map((node) => ({ node })) },
       lease,
@@ -97,11 +104,25 @@ t.test('a node tests the store at once when a commit waits for it', async (t) =>
   const { leave, pass } = sickNode()
   for (const result of ['done', 'open'] as const) {
     const outcomes = [{ id: 1, unit: 1, kind: COMMITS, ms: 300, result }]
-    leave.onSamples({ stats: {} } as never, { outcomes, commits: noCommitTimes() })
+    leave.onSamples({ stats: { loop: 0 } } as never, { outcomes, commits: noCommitTimes() })
     await pass(2)
     t.equal(leave.condition().lacksStore, result === 'open')
   }
 })
+
+t.test(
+  'a full event loop excuses a node, unless it waits for a core or all turns block',
+  async (t) => {
+    const isExcused = (waitShare: number, doMostTurnsBlock: boolean): boolean => {
+      const { scene, leave } = sickNode()
+      scene.waitShare = waitShare
+      const samples = { outcomes: [], commits: noCommitTimes(), doMostTurnsBlock }
+      leave.onSamples({ stats: { loop: 1, cpu: 0.03 } } as never, samples)
+      return leave.condition().isExcused
+    }
+    t.same([isExcused(0, false), isExcused(0.9, false), isExcused(0, true)], [true, false, false])
+  },
+)
 
 /** Nodes n1, n2 and so on, as n1 sees them. */
 function membershipOf(...metas: Partial<MemberMeta>[]) {
@@ -117,7 +138,12 @@ function membershipOf(...metas: Partial<MemberMeta>[]) {
 
 function placerOf(...metas: Partial<MemberMeta>[]): Placer {
   const deps = { membership: membershipOf(...metas), unreportedWorkers: { count: () => 0 } }
-  const gate = new Gate({ ...deps, doubtOf: () => undefined, onlyWarns: () => false, clock: realWorld.clock } as never)
+  const gate = new Gate({
+    ...deps,
+    doubtOf: () => undefined,
+    onlyWarns: () => false,
+    clock: realWorld.clock,
+  } as never)
   return new Placer({ ...deps, gate } as never, {
     node: 'n1',
     candidates: () => 3,

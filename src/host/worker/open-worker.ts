@@ -11,6 +11,8 @@ import type { Logger } from '../../base/log.ts'
 import { hashText } from '../../base/rendezvous.ts'
 import type { Clock } from '../../base/world.ts'
 import type { ClassConfig, Schedule } from '../../config/schema.ts'
+import { BROUGHT_MS } from '../../sickness/brought-trouble.ts'
+import { LATE_MS_MIN } from '../../sickness/figures.ts'
 import { FIRST_TURNS, type Sample } from '../../sickness/sampler.ts'
 import { FROZEN_SECTION } from '../../store/sections.ts'
 import type { EventKind } from '../../wire/trial.ts'
@@ -401,6 +403,8 @@ export class OpenWorker {
 
   /** A turn counts with its wait, as it does for its client. */
   #sample({ startedMs, mail }: Turn): Sample | undefined {
+    if (this.meter.hasBroughtTrouble && startedMs - this.meter.openedMs < BROUGHT_MS)
+      return undefined
     const { sampler } = this.#deps.work
     const [unit, warmMs] = [hashText(this.id.key), this.meter.openedMs + COLD_MS]
     if (startedMs < warmMs) {
@@ -449,6 +453,8 @@ export class OpenWorker {
     const failed = isStale ? this.commits.writeError() : (thrown ?? mail.fault?.(value))
     const error = failed === undefined ? undefined : this.instance.failure(failed, mail)
     turn.sample?.end(this.turnEndedMs, error !== undefined)
+    const isLate = this.turnEndedMs - turn.startedMs > LATE_MS_MIN
+    if (!turn.starts) this.meter.onTurnEnded(error !== undefined || isLate)
     const { concurrent } = this.running
     if (kind === 'read' || kind === 'event') concurrent.splice(concurrent.indexOf(turn), 1)
     if (kind === 'event') {

@@ -26,6 +26,8 @@ export class CpuWait {
   readonly #clock: Clock
   readonly #root: string
   readonly #lastTimes = new Map<number, CpuTimes>()
+  /** See `waitShareOf`. */
+  readonly #asked = new WeakMap<object, { readonly waitMs: number; readonly atMs: number }>()
   #mean: CpuTimes = { runMs: 0, waitMs: 0 }
   #sampledMs: number
 
@@ -56,6 +58,14 @@ export class CpuWait {
     }
     this.#mean = { runMs, waitMs }
     return runMs < RUN_MS_MIN ? 1 : Math.min(CPU_STRETCH_MAX, 1 + waitMs / runMs)
+  }
+
+  /** The part of the time since the last call in which the main thread of that process has waited for a core. At first 0. */
+  waitShareOf(child: { readonly pid: number }): number {
+    const now = { waitMs: this.#times(child.pid)?.waitMs ?? 0, atMs: this.#clock.nowMs() }
+    const before = this.#asked.get(child) ?? now
+    this.#asked.set(child, now)
+    return (now.waitMs - before.waitMs) / Math.max(1, now.atMs - before.atMs)
   }
 
   #times(pid: number): CpuTimes | undefined {

@@ -91,6 +91,11 @@ export class LoadReporter {
     return this.#gauge.speed
   }
 
+  /** See `CpuWait.waitShareOf`. */
+  waitShareOf(child: { readonly pid: number }): number {
+    return this.#wait.waitShareOf(child)
+  }
+
   /** A worker of that class has arrived. */
   workerArrived(className: string): void {
     const known = this.#classes().find(({ name }) => name === className)

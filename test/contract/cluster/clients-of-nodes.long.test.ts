@@ -54,6 +54,7 @@ async function spread(): Promise<void> {
 }
 
 async function leavesAndReturns(t: Test): Promise<void> {
+  await until('all nodes are well', async () => Object.keys(await sicknesses()).length === 0)
   app.open('broken')
   await until('n1 has left', async () => (await sicknesses())['n1'] === 'out')
   t.same(await sicknesses(), { n1: 'out' })

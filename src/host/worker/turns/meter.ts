@@ -1,4 +1,5 @@
 import type { Clock } from '../../../base/world.ts'
+import { nextBadShare } from '../../../sickness/brought-trouble.ts'
 import { Sampler } from '../../../sickness/sampler.ts'
 import type { WorkerTraffic } from '../../../wire/rpc.ts'
 import { TurnCounts } from '../../authors/turn-counts.ts'
@@ -94,10 +95,6 @@ const MEASURED_AFTER_MS = 2
 const MEASURED_FIRST = 2
 /** A turn blocks if its synchronous part takes so long. */
 const BLOCKING_MS = 50
-/** The weight of the last turn in the share of a worker's turns that were bad. */
-const BAD_WEIGHT = 1 / 4
-/** Above this share, a worker has had trouble lately. After one bad turn, six good ones bring it below. */
-const TROUBLE_SHARE = 0.05
 
 /** What the last host of a worker knew about it, and the next one would have to learn again. */
 export interface Past {
@@ -220,7 +217,7 @@ export class WorkerMeter {
 
   /** Undefined: it has none. */
   get trouble(): Trouble | undefined {
-    if (this.#badShare <= TROUBLE_SHARE) return undefined
+    if (this.#badShare === 0) return undefined
     return { badShare: this.#badShare, isBrought: this.#hasBroughtTrouble }
   }
 
@@ -228,7 +225,7 @@ export class WorkerMeter {
   onArrived({ heapBytes, badShare }: Past): void {
     this.broughtBytes = heapBytes
     this.#badShare = badShare
-    this.#hasBroughtTrouble = badShare > TROUBLE_SHARE
+    this.#hasBroughtTrouble = badShare > 0
   }
 
   /** The worker has woken, and had this trouble when it fell asleep. */
@@ -239,8 +236,8 @@ export class WorkerMeter {
 
   /** Call it for each turn other than `start`. `isBad`: it failed, or was late. */
   onTurnEnded(isBad: boolean): void {
-    this.#badShare += (Number(isBad) - this.#badShare) * BAD_WEIGHT
-    if (this.#badShare <= TROUBLE_SHARE) this.#hasBroughtTrouble = false
+    this.#badShare = nextBadShare(this.#badShare, isBad)
+    if (this.#badShare === 0) this.#hasBroughtTrouble = false
   }
 
   /** Call it when a turn begins. */
