@@ -79,7 +79,7 @@ async function start(setup: HostSetup): Promise<void> {
         controlLoop,
         memoryReclaimer,
         heapBytes,
-        liveHeap: new LiveHeap(),
+        liveHeap: new LiveHeap(realWorld.clock),
       },
       setup,
     )

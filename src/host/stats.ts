@@ -19,6 +19,7 @@ import type { WorkerTable } from './worker/worker-table.ts'
 const REPORTED_MAX = 1_000
 /** After this idle time the rates of a worker are reported as zero. */
 const SETTLED_MS = 3_000
+const NO_GROWTH = { heapBytesPerSecond: 0, externalBytesPerSecond: 0 }
 
 interface StatsDeps {
   /** Undefined: heap use is not measured. */
@@ -68,6 +69,7 @@ export class StatsSampler {
       memoryBytes: residentBytes(),
       heapBytes: this.#deps.heap?.sample() ?? 0,
       liveHeapBytes: this.#deps.liveHeap?.bytes ?? 0,
+      ...(this.#deps.liveHeap?.sampleGrowth() ?? NO_GROWTH),
       collections: this.#deps.liveHeap?.collections ?? 0,
       requests: this.#load(),
       responses: server.inFlight,

@@ -259,6 +259,7 @@ export function nodeParts(
     log,
     clock: world.clock,
     isAwaited: () => ownership.memoryWait.isAwaited(world.clock.nowMs()),
+    onFilling: () => balancer.roundNow(),
   })
   const ownership: Ownership = new Ownership(
     {
@@ -437,6 +438,7 @@ export function nodeParts(
       speed: () => load.speed,
       limits: () => config().placement,
       load: () => load.own,
+      memoryBytesAim: () => memory.bytesAim,
       stretch: () => load.stretch,
       ...moving,
       isPaused: () => isLeaving() || lease.incarnation === 0,

@@ -27,7 +27,7 @@ export function proposeRound(
   options: RoundOptions,
 ): Round {
   // A node may have a hundred thousand workers, so look at all of them only when necessary.
-  if (isAbove(USHER.above, self.load)) {
+  if (isAbove(USHER.above, self.load) || self.memoryBytesAim !== undefined) {
     const free = peers.filter(({ isBusy }) => !isBusy)
     const ushered = proposeUsher(self, free, workers.all(), { ...USHER, movesMax: USHERED_MAX })
     if (ushered.length > 0) return { why: 'usher', proposals: ushered }

@@ -6,7 +6,7 @@
  */
 import type { LoadVector } from '../gossip/types.ts'
 import { machineCost, scaleOf, withDemand } from './cost.ts'
-import { isAbove, roomBelow } from './memory-limits.ts'
+import { isAbove, MEMORY_SHORT, roomBelow } from './memory-limits.ts'
 import type { CandidateCost, Movable, MoveProposal, Peer } from './types.ts'
 
 /** Most nodes that the record of a decision lists besides this one. */
@@ -20,18 +20,24 @@ interface UsherOptions {
   readonly movesMax: number
 }
 
-/** The moves that bring the memory of this node below the mark. `self`: without the workers that are moving out. */
+/** The moves that bring the memory of this node below the mark, and to its aim. `self`: without the workers that are moving out. */
 export function proposeUsher(
   self: Peer,
   peers: readonly Peer[],
   workers: readonly Movable[],
   options: UsherOptions,
 ): MoveProposal[] {
-  if (!isAbove(options.above, self.load)) return []
-  let excess = -roomBelow(options.below, self.load)
-  const room = new Map(peers.map((peer) => [peer, roomBelow(options.below, peer.load)]))
+  const isFull = isAbove(options.above, self.load)
+  const { memoryBytes } = self.load
+  const aboveAimBytes = memoryBytes - (self.memoryBytesAim ?? memoryBytes)
+  let excess = Math.max(aboveAimBytes, isFull ? -roomBelow(options.below, self.load) : 0)
+  // Arrivals look like growth, so a target that became short of memory could send the workers back.
+  const filled = isFull ? options.below : MEMORY_SHORT
+  const room = new Map(peers.map((peer) => [peer, roomBelow(filled, peer.load)]))
+  // Workers that are far smaller than the others are not those that grow.
+  const bytesMin = isFull ? 0 : meanBytes(workers) / 2
   const left = workers
-    .filter((worker) => worker.cannotMove === undefined && worker.demand.memoryBytes > 0)
+    .filter((worker) => worker.cannotMove === undefined && worker.demand.memoryBytes > bytesMin)
     .sort((a, b) => a.demand.memoryBytes - b.demand.memoryBytes)
   const proposals: MoveProposal[] = []
   while (excess > 0 && left.length > 0 && proposals.length < options.movesMax) {
@@ -45,6 +51,10 @@ export function proposeUsher(
     excess -= bytes
   }
   return proposals
+}
+
+function meanBytes(workers: readonly Movable[]): number {
+  return workers.reduce((sum, { demand }) => sum + demand.memoryBytes, 0) / workers.length
 }
 
 type Room = ReadonlyMap<Peer, number>

@@ -5,7 +5,7 @@ import type { Config } from '../../src/config/schema.ts'
 import { MemoryWait } from '../../src/node/ownership/memory-wait.ts'
 import { choose } from '../../src/placement/choose.ts'
 import { WORKER_DEMAND } from '../../src/placement/cost.ts'
-import { isShort, tightestLimit } from '../../src/placement/memory-limits.ts'
+import { bytesToShed, isShort, tightestLimit } from '../../src/placement/memory-limits.ts'
 import { candidate } from '../placement/loads.ts'
 
 const of100 = (memoryBytes: number) => ({ memoryBytes, memoryBytesMax: 100 })
@@ -24,6 +24,18 @@ t.test('workers do not sleep early because other programs use the memory', async
   t.ok(isShort(of100(85), 40))
   t.notOk(isShort(of100(60), 50))
 })
+
+t.test(
+  'workers leave the earlier, the faster they grow, but no node with ample room',
+  async (t) => {
+    const shed = (usedBytes: number, bytesPerSecond: number): number =>
+      Math.round(bytesToShed(of100(usedBytes), usedBytes, bytesPerSecond))
+    t.same([shed(75, 0), shed(75, 2), shed(85, 2)], [0, 0, 12])
+    t.same([shed(75, 10), shed(75, 30)], [23, 30])
+    t.equal(shed(65, 30), 0)
+    t.equal(bytesToShed(of100(75), 5, 10), 0, 'other programs hold the memory')
+  },
+)
 
 t.test('a large machine is full only when few bytes are left', async (t) => {
   const chosen = (freeMib: number) => {

@@ -5,6 +5,7 @@ import { seededRandom } from '../../src/base/world.ts'
 import { Decisions } from '../../src/node/placement/placer.ts'
 import { choose } from '../../src/placement/choose.ts'
 import { price, WORKER_DEMAND } from '../../src/placement/cost.ts'
+import { proposeRound } from '../../src/placement/round.ts'
 import type { Decision } from '../../src/placement/types.ts'
 import { proposeUsher } from '../../src/placement/usher.ts'
 import { candidate, movable } from './loads.ts'
@@ -166,6 +167,20 @@ t.test('usher: moves several workers if one is not enough, and fills no target',
     proposeUsher(candidate('self', { memoryBytes: 1_000 * MB }), peers, workers, one).length,
     1,
   )
+})
+
+t.test('usher: a node that fills fast sends large workers to nodes with ample room', async (t) => {
+  const workers = [60, 50, 40, 1].map((mb) => movable(`room/${mb}`, { memoryBytes: mb * MB }))
+  const moved = (memoryBytesAim: number | undefined, peerMb: number): string[] => {
+    const self = { ...candidate('self', { memoryBytes: 750 * MB }), memoryBytesAim }
+    const peers = [candidate('b', { memoryBytes: peerMb * MB })]
+    const own = { all: () => workers, some: () => [] }
+    const options = { random: seededRandom(1), nMachines: 2, hysteresis: 0.1 }
+    return proposeRound(self, peers, own, options).proposals.map(({ worker }) => worker)
+  }
+  t.same(moved(undefined, 100), [])
+  t.same(moved(660 * MB, 100), ['room/60', 'room/40'])
+  t.same(moved(660 * MB, 680), [], 'the peer would be short of memory, and send them back')
 })
 
 t.test('usher: moves pinned workers only where they may go', async (t) => {

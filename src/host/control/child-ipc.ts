@@ -95,6 +95,9 @@ export interface HostStats {
   readonly heapBytes: number
   /** See `LiveHeap`. */
   readonly liveHeapBytes: number
+  /** How fast that grows, and the memory of buffers and states; see `Growth`. */
+  readonly heapBytesPerSecond: number
+  readonly externalBytesPerSecond: number
   readonly collections: number
   /** Requests that are running or waiting. */
   readonly requests: number

@@ -6,9 +6,11 @@ import type { Clock } from '../../base/world.ts'
 import type { Shortage } from '../../host/control/memory.ts'
 import { IDLE_MAX, USHER } from '../../placement/limits.ts'
 import {
+  bytesToShed,
   freeBytes,
   fullness,
   isAbove,
+  isFilling,
   isShort,
   type MemoryLimit,
   type MemoryUse,
@@ -22,7 +24,7 @@ import type { KnownWorker } from '../processes/worker-view.ts'
 import { descendantSizes } from './descendants.ts'
 import { OomGuard } from './oom-guard.ts'
 
-/** On a nearly full machine, the hosts collect their garbage whenever they have grown together by this part of the memory. */
+/** When memory is nearly full or fills fast, the hosts collect their garbage whenever they have grown together by this part of the memory. */
 const GARBAGE_PART = 0.04
 const SLEEPY_CLASS_PART = 0.05
 /** A worker is isolated when it holds most of its host's memory, and at least this part of the limit. */
@@ -44,6 +46,8 @@ interface MemoryGuardDeps {
   readonly clock: Clock
   /** See `Shortage`. */
   readonly isAwaited: () => boolean
+  /** Workers have to leave at once: see `bytesAim`. */
+  readonly onFilling: () => void
 }
 
 /** A class that takes this much sleeps early. Any class does when workers would have to leave, and lose their fields anyway. */
@@ -55,6 +59,12 @@ function sleepyClassBytes(use: MemoryUse): number {
 function meanHeap(hosts: readonly HostProcess[]): MemoryUse {
   const totalBytes = hosts.reduce((sum, { heap }) => sum + heap.memoryBytes, 0)
   return { ...hosts[0]!.heap, memoryBytes: Math.round(totalBytes / hosts.length) }
+}
+
+function heapBytesToShed(hosts: readonly HostProcess[]): number {
+  const heap = meanHeap(hosts)
+  const bytesPerSecond = hosts.reduce((sum, { stats }) => sum + stats.heapBytesPerSecond, 0)
+  return hosts.length * bytesToShed(heap, heap.memoryBytes, bytesPerSecond / hosts.length)
 }
 
 function mib(bytes: number): number {
@@ -74,6 +84,8 @@ export class MemoryGuard {
   #use: MemoryUse | undefined
   /** Undefined before the first round. */
   machine: MemoryUse | undefined
+  /** While workers grow so fast that some have to leave early: what the reported memory has to come down to. */
+  bytesAim: number | undefined
   #nextIsolationMs = 0
   /** The part of all sleepers that the machine has room for. */
   #wakeablePart = 1
@@ -121,24 +133,36 @@ export class MemoryGuard {
     // Each of many hosts may be small beside the free memory, although they fill the machine together.
     const isMachineShort = isShort(machine, stats.memoryBytes)
     for (const host of shared) this.#guard(host, machine, isMachineShort)
-    if (isMachineShort && isAbove(USHER.below, machine)) {
+    const bytesPerSecond = stats.heapBytesPerSecond + stats.externalBytesPerSecond
+    if (isMachineShort && (isAbove(USHER.below, machine) || isFilling(machine, bytesPerSecond))) {
       // V8 knows the limit of its heap, but not that of the machine.
       const growthBytes = (GARBAGE_PART * machine.memoryBytesMax) / serving.length
       const shortage = { ...this.#shortageOf(machine), growthBytes }
       for (const host of serving) if (!host.isSilent) host.tell('collect', shortage)
     }
     this.machine = machine
-    const generations = Map.groupBy(shared, ({ generation }) => generation)
-    const [heap] = Array.from(generations.values(), meanHeap).sort(
-      (a, b) => fullness(b) - fullness(a),
-    )
+    const generations = [...Map.groupBy(shared, ({ generation }) => generation).values()]
+    const [heap] = generations.map(meanHeap).sort((a, b) => fullness(b) - fullness(a))
     this.#limit = heap ? tightestLimit(machine, heap, this.#limit) : 'machine'
     this.#use = heap && this.#limit === 'heap' ? heap : machine
+    const machineBytes = bytesToShed(machine, stats.heapBytes, bytesPerSecond)
+    this.#aim(this.#use, Math.max(machineBytes, ...generations.map(heapBytesToShed)))
     return this.#use
+  }
+
+  #aim({ memoryBytes }: MemoryUse, shedBytes: number): void {
+    // Later, because the node has not yet put the result of this round into its load.
+    if (shedBytes > 0 && this.bytesAim === undefined) queueMicrotask(this.#deps.onFilling)
+    this.bytesAim = shedBytes > 0 ? memoryBytes - shedBytes : undefined
   }
 
   #guard(host: HostProcess, machine: MemoryUse, isMachineShort: boolean): void {
     const { heap, stats } = host
+    if (!host.isSilent && isFilling(heap, stats.heapBytesPerSecond)) {
+      // Only a collection tells how full the heap is, and V8 may use half of the remaining room before its next one.
+      const growthBytes = GARBAGE_PART * heap.memoryBytesMax
+      host.tell('collect', { ...this.#shortageOf(heap), growthBytes })
+    }
     const short = [
       ...(isMachineShort ? [machine] : []),
       ...(isShort(heap, heap.memoryBytes) ? [heap] : []),

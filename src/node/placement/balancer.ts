@@ -41,6 +41,8 @@ interface BalancerInit {
   readonly limits: () => ConfigFile['placement']
   /** See `LoadReporter.own`. */
   readonly load: () => LoadVector | undefined
+  /** See `Peer.memoryBytesAim`. */
+  readonly memoryBytesAim?: () => number | undefined
   /** See `LoadReporter.stretch`. */
   readonly stretch: () => number
   /** Whether workers of the class are exempt from moves for balance. */
@@ -75,9 +77,14 @@ export class Balancer {
     // Random delays keep the rounds of different nodes apart.
     const delayMs = rebalanceIntervalMs * (0.8 + 0.4 * this.#deps.world.random.next())
     this.#timer = this.#deps.world.clock.after(delayMs, () => {
-      if (!this.#init.isPaused()) this.#round()
+      this.roundNow()
       this.start()
     })
+  }
+
+  /** Also for memory that fills too fast to wait for the next round. */
+  roundNow(): void {
+    if (!this.#init.isPaused()) this.#round()
   }
 
   stop(): void {
@@ -102,7 +109,8 @@ export class Balancer {
     const candidates = placer.candidates()
     const reported = candidates.find((candidate) => candidate.id === this.#init.node)
     const load = this.#load()
-    const self = reported && load && { ...reported, load }
+    const memoryBytesAim = this.#init.memoryBytesAim?.()
+    const self = reported && load && { ...reported, load, memoryBytesAim }
     if (!self) return
     const peers = this.#peersOf(self, candidates)
     const workers = {
@@ -121,7 +129,7 @@ export class Balancer {
     for (const batch of batches) void this.#moveInTurn(batch)
   }
 
-  #peersOf(self: Candidate, candidates: readonly Candidate[]): Peer[] {
+  #peersOf(self: Peer, candidates: readonly Candidate[]): Peer[] {
     const { gate } = this.#deps
     const peers = candidates
       .map((peer) => ({ peer, ...gate.standingOf(peer.id, true) }))
@@ -130,9 +138,10 @@ export class Balancer {
         ({ peer, grade, why }) =>
           peer.id !== self.id && (grade === 'good' || grade === 'doubtful' || why === 'suspect'),
       )
-    const hasRoom = ({ load }: Candidate): boolean => !isAbove(USHER.below, load)
+    const hasRoom = ({ load }: Peer): boolean => !isAbove(USHER.below, load)
+    const isShort = !hasRoom(self) || self.memoryBytesAim !== undefined
     const needsDoubtful =
-      !hasRoom(self) && !peers.some(({ peer, grade }) => grade === 'good' && hasRoom(peer))
+      isShort && !peers.some(({ peer, grade }) => grade === 'good' && hasRoom(peer))
     return peers.map(({ peer, grade }) => ({
       ...peer,
       isAvoided: grade !== 'good' && !(grade === 'doubtful' && needsDoubtful),

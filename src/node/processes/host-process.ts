@@ -40,6 +40,8 @@ const NO_TOTALS: HostTotals = {
   memoryBytes: 0,
   heapBytes: 0,
   liveHeapBytes: 0,
+  heapBytesPerSecond: 0,
+  externalBytesPerSecond: 0,
   collections: 0,
   requests: 0,
   responses: 0,
