@@ -375,7 +375,12 @@ export function nodeParts(
       storeHealth,
       clock: world.clock,
     },
-    { node, config, isChangingCode: () => deploy.running && !trials.isSteady },
+    {
+      node,
+      config,
+      isChangingCode: () => deploy.running && !trials.isSteady,
+      memoryDoubt: () => memory.doubt,
+    },
   )
   const isLeaving = (): boolean => admission.draining || admission.stopping || sickLeave.isOut
   const moving = {

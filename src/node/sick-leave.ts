@@ -54,6 +54,8 @@ interface SickLeaveInit {
   readonly config: () => Config
   /** Whether this node may run other code than its peers do. */
   readonly isChangingCode: () => boolean
+  /** See `MemoryGuard.doubt`. */
+  readonly memoryDoubt?: () => string | undefined
 }
 
 export class SickLeave implements Patient {
@@ -119,6 +121,7 @@ export class SickLeave implements Patient {
       isDrained: admission.draining,
       lacksStore: storeHealth.state === 'away',
       usedCores,
+      doubt: this.#init.memoryDoubt?.(),
       movable: this.#movable(),
       work: {
         cores: cores * speed,

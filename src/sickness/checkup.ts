@@ -37,6 +37,8 @@ export interface Condition {
   /** Why it never leaves. */
   readonly mustStay: string | undefined
   readonly isDrained: boolean
+  /** A reason of its own to ask for no further workers. */
+  readonly doubt?: string | undefined
   /** See `Report.lacksStore`. */
   readonly lacksStore?: boolean
   /** The workers or addresses here that another member could take. */
@@ -158,7 +160,8 @@ export class Checkup {
     const counts =
       this.#verdict.score > 0 && !condition.isExcused && condition.mustStay === undefined
     const slowness = this.#isCold(nowMs) ? undefined : slownessOfNode(own, ofFronts)
-    this.#doubt.round({ evidence, own, slowness, hasNewWork: this.#own.isWorking, counts }, nowMs)
+    const lesser = slowness ?? condition.doubt
+    this.#doubt.round({ evidence, own, lesser, hasNewWork: this.#own.isWorking, counts }, nowMs)
     const isSick = this.sickness !== undefined
     const paths = { nodes: this.#others.nodesOnPaths, findings: own, places, isSick }
     const hasWork = !this.#own.isEmpty || evidence.excess !== undefined

@@ -13,8 +13,8 @@ const UNTESTED_MS = 2_000
 interface Signs {
   readonly evidence: Evidence
   readonly own: ReadonlyMap<string, Finding>
-  /** See `slownessOfNode`. */
-  readonly slowness: string | undefined
+  /** Evidence that makes no node sick, such as that of `slownessOfNode`. */
+  readonly lesser: string | undefined
   readonly hasNewWork: boolean
   /** Whether bad work may make the node sick now. */
   readonly counts: boolean
@@ -27,13 +27,13 @@ export class OwnDoubt {
   words: string | undefined
   #workedMs = Number.NEGATIVE_INFINITY
 
-  round({ evidence, own, slowness, hasNewWork, counts }: Signs, nowMs: number): void {
+  round({ evidence, own, lesser, hasNewWork, counts }: Signs, nowMs: number): void {
     if (hasNewWork || (evidence.excess ?? 0) > 0) this.#workedMs = nowMs
     // A single key cannot slow commits down, so they need no test of chance here.
     const commits = own.get(COMMITS)
     const accusation = evidence.level === 'clear' ? evidence : commits
     const isAccused = accusation !== undefined && accusation.level !== 'well'
     this.isSuspect = isAccused && counts && nowMs - this.#workedMs < UNTESTED_MS
-    this.words = this.isSuspect ? accusation!.words : slowness
+    this.words = this.isSuspect ? accusation!.words : lesser
   }
 }

@@ -33,6 +33,8 @@ const OVERSIZED_PART = 0.25
 const ISOLATION_INTERVAL_MS = 30_000
 /** Sleepers may need this part of the free memory. Their needs are estimates, and other workers come, too. */
 const SLEEPERS_PART = 0.5
+/** After growing workers had to leave, the node seems to have room, although the other workers may still grow. */
+const FILLED_MS = 30_000
 
 const REMEDY: Readonly<Record<MemoryLimit, string>> = {
   heap: 'raise host.memoryMb, or add a node',
@@ -86,6 +88,7 @@ export class MemoryGuard {
   machine: MemoryUse | undefined
   /** While workers grow so fast that some have to leave early: what the reported memory has to come down to. */
   bytesAim: number | undefined
+  #filledMs = Number.NEGATIVE_INFINITY
   #nextIsolationMs = 0
   /** The part of all sleepers that the machine has room for. */
   #wakeablePart = 1
@@ -111,6 +114,12 @@ export class MemoryGuard {
   /** Whether workers have to leave for the memory of the machine, and not for that of a heap. */
   get isMachineFull(): boolean {
     return this.machine !== undefined && isAbove(USHER.above, this.machine)
+  }
+
+  /** Why the node should get no further workers, although it may have room. */
+  get doubt(): string | undefined {
+    const isRecent = this.#deps.clock.nowMs() - this.#filledMs < FILLED_MS
+    return isRecent ? 'its workers grow, and have just filled its memory' : undefined
   }
 
   isShort(host: HostProcess): boolean {
@@ -153,6 +162,7 @@ export class MemoryGuard {
   #aim({ memoryBytes }: MemoryUse, shedBytes: number): void {
     // Later, because the node has not yet put the result of this round into its load.
     if (shedBytes > 0 && this.bytesAim === undefined) queueMicrotask(this.#deps.onFilling)
+    if (shedBytes > 0) this.#filledMs = this.#deps.clock.nowMs()
     this.bytesAim = shedBytes > 0 ? memoryBytes - shedBytes : undefined
   }
 

@@ -47,7 +47,7 @@ interface BalancerInit {
   readonly stretch: () => number
   /** Whether workers of the class are exempt from moves for balance. */
   readonly classStays: (className: string) => boolean
-  /** Whether the store can take a move that may as well be left out. It may ask the store first. */
+  /** See `StoreHealth.takesOptionalMove`. */
   readonly isStoreFit: () => Promise<boolean>
   /** True while workers move only to relieve memory. */
   readonly onlyUshers: () => boolean

@@ -27,6 +27,8 @@ interface HostBalancerInit {
   readonly concurrency: () => number
   readonly classStays: (className: string) => boolean
   readonly isPaused: () => boolean
+  /** See `StoreHealth.takesOptionalMove`. */
+  readonly isStoreFit: () => Promise<boolean>
 }
 
 /** Evens out the hosts of this node. `placement/host-balance.ts` decides, and this class carries the moves out. */
@@ -91,6 +93,7 @@ export class HostBalancer {
 
   async #move({ worker, from, to }: HostMove): Promise<void> {
     const { hosts, open, mover } = this.#deps
+    if (!(await this.#init.isStoreFit())) return
     const [source, target] = [open.hostOf(worker), hosts.siblings().find(({ id }) => id === to)]
     if (source?.id !== from || !target) return
     // The mover logs a failure.
