@@ -28,8 +28,6 @@ export const IDLE_MAX = 4 * MOVES_MAX
 export const USHERED_MAX = 1_024
 /** A worker that arrived more recently stays, because the load reports do not show its arrival yet. */
 export const RESIDENCY_MS_MIN = 3_000
-/** A difference in load, and a worker, must have lasted so long before a move that is not urgent. */
-export const LASTING_MS = 15_000
 /** Memory ushering starts above one fraction of the memory and stops below the other. */
 export const USHER = { above: 0.9, below: 0.8 }
 /** Fraction of the memory in use above which a node accepts no workers. */

@@ -4,18 +4,26 @@
  */
 import type { LoadVector } from '../gossip/types.ts'
 import { isOverloaded, loopsOf, type Resource, speedOf } from './cost.ts'
-import { LASTING_MS } from './limits.ts'
 
+/** A difference that is not urgent must have lasted so long. */
+const LASTING_MS = 15_000
+/** The time without a difference counts so many times against it, so one that comes and goes never adds up. */
+const GAP_TIMES = 2
 /** A difference that has counted still does after a gap of this length. The figures are uncertain for a while after moves. */
 const GAP_MS = 10_000
-/** Other programs that fill the CPU for less than this time move nothing, even if the node is full meanwhile. */
+/** A node that other programs fill is in no hurry until it has seen them for so long. */
 const SHORT_JOB_MS = 7_000
+/** A job has begun or ended if the CPU load differs so many times from its mean over this time. */
+const JUMP = { times: 1.5, ms: 3_000 }
 /** The work that has piled up during such a job may take so many times as long as the job. */
 const BACKLOG_TIMES = 2
 /** The workers fill the CPU themselves if their use has risen by this part of what they can get, within about this time. */
 const SURGE = { part: 0.15, ms: 10_000 }
 /** A round that comes later says nothing about the time in between. */
 const STEP_MS_MAX = 3_000
+
+/** What a node owes of a resource in one round. `urgent`: the gain is so large or so sure that it counts at once. */
+export type Debt = 'none' | 'usual' | 'urgent'
 
 export class Patience {
   /** For how long the node has owed each resource, less the time in which it has not. */
@@ -24,19 +32,32 @@ export class Patience {
   #stepMs = 0
   /** The recent low of the CPU use of the workers. */
   #lowCpu = Number.POSITIVE_INFINITY
-  /** For how long other programs have filled the CPU. */
-  #crowdedMs = 0
+  #meanCpu: number | undefined
+  /** Since when other programs fill the CPU. */
+  #crowdedSinceMs: number | undefined
   #shortJobUntilMs = Number.NEGATIVE_INFINITY
 
   /** Call it before each round, with the load that the node has measured last. */
   update(load: LoadVector, nowMs: number): void {
     this.#stepMs = Math.min(STEP_MS_MAX, nowMs - (this.#nowMs ?? nowMs))
     this.#nowMs = nowMs
-    const isCrowded = !this.#isSurging(load) && isOverloaded(load)
-    this.#crowdedMs = isCrowded ? this.#crowdedMs + this.#stepMs : 0
-    if (!isCrowded) return
-    const mayBeShort = this.#crowdedMs < SHORT_JOB_MS
-    this.#shortJobUntilMs = mayBeShort ? nowMs + BACKLOG_TIMES * this.#crowdedMs : -Infinity
+    const { cpu } = load
+    const before = this.#meanCpu ?? cpu
+    this.#meanCpu = before + ((cpu - before) * this.#stepMs) / JUMP.ms
+    // The figure takes seconds to fall below the capacity, and under a small quota it may never do so.
+    const isCrowded = !this.#isSurging(load) && isOverloaded(load) && cpu * JUMP.times >= before
+    if (!isCrowded) {
+      this.#crowdedSinceMs = undefined
+      return
+    }
+    this.#crowdedSinceMs ??= nowMs
+    const isLong = nowMs - this.#crowdedSinceMs >= SHORT_JOB_MS
+    if (isLong && cpu > JUMP.times * before) this.#crowdedSinceMs = nowMs
+    const crowdedMs = nowMs - this.#crowdedSinceMs
+    this.#shortJobUntilMs =
+      crowdedMs < SHORT_JOB_MS
+        ? Math.max(this.#shortJobUntilMs, nowMs + BACKLOG_TIMES * crowdedMs)
+        : Number.NEGATIVE_INFINITY
   }
 
   /** Whether the load of this node may be that of a short job of another program, or the backlog that it has left. */
@@ -44,14 +65,18 @@ export class Patience {
     return this.#nowMs !== undefined && this.#nowMs <= this.#shortJobUntilMs
   }
 
-  /** Call it once a round for each resource. `urgent`: the gain is so large or so sure that it counts at once. */
-  hasLasted(resource: Resource, debt: 'none' | 'usual' | 'urgent'): boolean {
-    const most = LASTING_MS + GAP_MS
-    // A difference that a node finds at its start has not just come, and will not pass.
-    const before = this.#owedMs.get(resource) ?? most
-    const after = { none: before - this.#stepMs, usual: before + this.#stepMs, urgent: most }[debt]
+  /** Call it once a round for each resource. */
+  hasLasted(resource: Resource, debt: Debt): boolean {
+    const most = LASTING_MS + GAP_TIMES * GAP_MS
+    // A difference that a node finds in its first round has not just come.
+    const before = this.#owedMs.get(resource) ?? LASTING_MS
+    const after = {
+      none: before - GAP_TIMES * this.#stepMs,
+      usual: before + this.#stepMs,
+      urgent: most,
+    }[debt]
     this.#owedMs.set(resource, Math.min(most, Math.max(0, after)))
-    return after >= LASTING_MS
+    return debt !== 'none' && after >= LASTING_MS
   }
 
   #isSurging(load: LoadVector): boolean {

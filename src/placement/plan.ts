@@ -2,7 +2,15 @@
 import type { Random } from '../base/world.ts'
 import type { LoadVector } from '../gossip/types.ts'
 import { placeCost } from './affinity.ts'
-import { costBase, demandOn, machineCost, type Resource, scaleOf, withDemand } from './cost.ts'
+import {
+  costBase,
+  demandOn,
+  machineCost,
+  meanLoop,
+  type Resource,
+  scaleOf,
+  withDemand,
+} from './cost.ts'
 import { USHER } from './limits.ts'
 import { isAbove, roomBelow } from './memory-limits.ts'
 import { type Level, levelOf, type Pricing } from './shares.ts'
@@ -13,6 +21,10 @@ const MOVE_MS_MIN = 20
 const MOVE_BYTES_PER_MS = 100_000
 /** A move must have paid for itself within this time. */
 const PAYBACK_MS = 30_000
+/** Clients do not feel a smaller gain in the time of their requests. */
+const FASTER_TIMES = 1.15
+/** An event loop counts as this busy at most, so that the wait in its queue is finite. */
+const LOOP_MAX = 0.99
 /** Most nodes that the record of a decision lists besides this one. */
 const LISTED_PEERS_MAX = 8
 
@@ -79,6 +91,12 @@ export class Plan {
     const added = this.#added(worker, peer, demand, saving === undefined ? undefined : peer.doubt)
     const moveShare = expectedMoveMs(worker.stateBytes) / PAYBACK_MS
     return removed - added > removed * ((saving ?? 0) + moveShare)
+  }
+
+  /** Whether the requests of the worker would take clearly less time on the peer than they do here. */
+  isFasterOn({ demand }: Movable, peer: Peer): boolean {
+    const there = (peer.slowness ?? 1) * slowdownOf(this.#loadWith(peer, demand))
+    return there * FASTER_TIMES <= slowdownOf(this.#load(this.self))
   }
 
   add(worker: Movable, peer: Peer): void {
@@ -179,6 +197,11 @@ function withWaiting(load: LoadVector, { throttling = 1 }: Peer, { loop = 0 }: D
   return throttling === 1
     ? load
     : { ...load, loop: Math.max(0, load.loop + loop * (throttling - 1)) }
+}
+
+/** How many times longer a request takes than alone, because it waits for the event loop and for a core. */
+function slowdownOf(load: LoadVector): number {
+  return Math.max(1, load.cpu / load.cpuCapacity) / (1 - Math.min(LOOP_MAX, meanLoop(load)))
 }
 
 function classOf({ id }: Movable): string {

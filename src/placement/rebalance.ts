@@ -31,8 +31,8 @@ import {
   usageOf,
   workersPerLoop,
 } from './cost.ts'
-import { COMPARED_MAX, LASTING_MS, LOOP_FULL } from './limits.ts'
-import type { Patience } from './patience.ts'
+import { COMPARED_MAX, LOOP_FULL } from './limits.ts'
+import type { Debt, Patience } from './patience.ts'
 import { expectedMoveMs, isMisplaced, Plan } from './plan.ts'
 import { sharesOf } from './shares.ts'
 import type { Demand, Movable, MoveProposal, Peer } from './types.ts'
@@ -51,6 +51,8 @@ const SATURATED_TIMES = 6
 const NUMBER_TIMES = 2
 /** The difference between two event loops for which a worker moves again at once. */
 const FAR_LESS_BUSY = 0.5
+/** A worker is young up to this age. It is short enough for a node that is full from the start. */
+const YOUNG_MS = 8_000
 /** Most moves of a round from one saturated node to another, except to a new one. Each costs CPU that is short. */
 const SATURATED_MOVES_MAX = 3
 /** A worker counts as idle if it does less than this part of the mean work of the node's workers. */
@@ -93,7 +95,8 @@ export function proposeMoves(
   }))
   const plan = new Plan(self, compared, options)
   // In a large cluster, other nodes look at a peer in each round, and they do not know what the last ones sent.
-  const round = { plan, options, part: compared.length < peers.length ? 1 / ROUNDS_UNSEEN : 1 }
+  const part = compared.length < peers.length ? 1 / ROUNDS_UNSEEN : 1
+  const round = { plan, options, part, areBrief: areBrief(workers) }
   followPreferences(round, considered)
   const users = Map.groupBy(considered, ({ demand }) => dearestOf(plan, demand))
   evenOutWork(round, users.get('work') ?? [])
@@ -109,6 +112,7 @@ interface RoundContext {
   readonly options: RebalanceOptions
   /** The part of its shares that the node hands over in this round. */
   readonly part: number
+  readonly areBrief: boolean
 }
 
 /** Returns some random peers, and one that a worker prefers. */
@@ -164,6 +168,8 @@ function evenOutWork(round: RoundContext, users: readonly Movable[]): void {
   const offer = offerOf(round, 'work', worth)
   handOver(round, offer, (worker, peer, fits) => {
     if (peer.isSaturated && !peer.isNew && plan.movesTo(peer) >= SATURATED_MOVES_MAX) return false
+    // The price of CPU would fill the one event loop of a large machine.
+    if (!peer.isNew && !plan.isFasterOn(worker, peer)) return false
     const saving = leastSaving(neededLead('work', peer, options), options)
     return plan.pays(worker, peer, fits ? undefined : saving, uncounted(worker))
   })
@@ -207,13 +213,22 @@ function isSlight({ plan, options }: RoundContext, { demand }: Movable, peer: Pe
   return size * plan.pricing.scale.workers * loopsOf(peer.load) <= leastGap(options)
 }
 
-/**
- * A worker that has just moved stays, and so does a young one, which may end before its move has paid. They go only to a
- * peer that has just joined, or whose event loop is far less busy.
- */
+/** A worker that has just moved stays, unless the peer's event loop is far less busy. All may go to a peer that has just joined. */
 function rests({ self }: Plan, worker: Movable, peer: Peer): boolean {
-  if (peer.isNew || loopLead(self, peer) > FAR_LESS_BUSY) return false
-  return worker.hasJustMoved === true || worker.ageMs < LASTING_MS
+  if (peer.isNew) return false
+  return worker.hasJustMoved ? loopLead(self, peer) <= FAR_LESS_BUSY : isYoung(worker)
+}
+
+/** It may end before a move has paid. */
+function isYoung({ hasJustMoved, ageMs }: Movable): boolean {
+  return !hasJustMoved && ageMs < YOUNG_MS
+}
+
+/** Whether young workers do most of the work. The placement of new ones then evens out the load sooner than a move pays. */
+function areBrief(workers: readonly Movable[]): boolean {
+  const workOf = (some: readonly Movable[]): number =>
+    sum(some.map(({ demand }) => demand.loop ?? 0))
+  return 2 * workOf(workers.filter(isYoung)) > workOf(workers)
 }
 
 /** By how much the event loop of the peer is less busy than that of this node. */
@@ -228,8 +243,8 @@ function mayGain(
   peer: Peer,
 ): boolean {
   if (peer.isNew) return true
-  if (resource !== 'work') return loopLead(self, peer) > -CLEARLY_LESS_BUSY
-  return !isEasy(self) && !options.patience?.suspectsShortJob
+  // Well before the peer would send them back because of its work.
+  return resource === 'work' ? !isEasy(self) : loopLead(self, peer) > -leastGap(options) / 2
 }
 
 function isEasy({ load }: Peer): boolean {
@@ -240,12 +255,10 @@ function isIdle({ demand }: Movable, { load }: Peer): boolean {
   return (demand.loop ?? 0) <= (IDLE_PART * load.loop) / Math.max(1, load.workers)
 }
 
-/** A node that has joined will stay, and the clients of a full node cannot wait. */
-function isUrgent(resource: Resource, self: Peer, peer: Peer): boolean {
-  if (peer.isNew) return true
-  if (resource !== 'work') return false
-  const isFull = meanLoop(self.load) > LOOP_FULL && loopLead(self, peer) > CLEARLY_LESS_BUSY
-  return isFull || peer.isRelief === true
+/** Whether this node is full, and its clients would clearly fare better on the peer. */
+function relieves(peer: Peer, self: Peer): boolean {
+  const isFull = meanLoop(self.load) > LOOP_FULL || isOverloaded(self.load)
+  return (isFull && loopLead(self, peer) > CLEARLY_LESS_BUSY) || peer.isRelief === true
 }
 
 /** By how much less the resource must cost on the peer, as a fraction of a node. */
@@ -258,6 +271,7 @@ function neededLead(resource: Resource, peer: Peer, options: RebalanceOptions): 
 
 /** What this node owes of a resource, and the workers to pay with. */
 interface Offer {
+  readonly resource: Resource
   /** By peer, in the unit of `size`. */
   readonly owed: Map<Peer, number>
   readonly size: (worker: Movable) => number
@@ -269,27 +283,20 @@ function offerOf(round: RoundContext, resource: Resource, users: readonly Movabl
   const total = totalDemand(users.map(({ demand }) => demand))
   const whole = sizeOf(round.plan, resource, total)
   const size = ({ demand }: Movable): number => sizeOf(round.plan, resource, demand) / whole
-  const owed = lasting(round, resource, whole > 0 ? owedShares(round, resource, total) : new Map())
-  return { owed, size, workers: sortedBy(users, (worker) => -size(worker)) }
+  const owed = whole > 0 ? owedShares(round, resource, total) : new Map()
+  return { resource, owed, size, workers: sortedBy(users, (worker) => -size(worker)) }
 }
 
 function numberOffer(round: RoundContext, lightest: readonly Movable[]): Offer {
   const all = { ...NO_DEMAND, workers: Math.max(1, round.plan.self.load.workers) }
-  const owed = lasting(round, 'workers', owedShares(round, 'workers', all))
+  const owed = owedShares(round, 'workers', all)
   // Idle workers would go first. Saturated nodes and full event loops have no time for moves that bring nothing now.
   if (lightest[0] && isIdle(lightest[0], round.plan.self)) {
     for (const peer of owed.keys()) {
       if (peer.isSaturated || meanLoop(peer.load) > LOOP_FULL) owed.delete(peer)
     }
   }
-  return { owed, size: () => 1 / all.workers, workers: lightest }
-}
-
-/** The shares if the difference has lasted or is urgent, and otherwise none. */
-function lasting(round: RoundContext, resource: Resource, owed: Offer['owed']): Offer['owed'] {
-  const isOverdue = [...owed.keys()].some((peer) => isUrgent(resource, round.plan.self, peer))
-  const debt = isOverdue ? 'urgent' : owed.size > 0 ? 'usual' : 'none'
-  return round.options.patience?.hasLasted(resource, debt) === false ? new Map() : owed
+  return { resource: 'workers', owed, size: () => 1 / all.workers, workers: lightest }
 }
 
 /** The parts of `total` that this node owes to the peers that have enough of a lead, at least half of it beyond doubt. */
@@ -309,12 +316,30 @@ function owedShares(round: RoundContext, resource: Resource, total: Demand): Map
   return owed
 }
 
-/** Fills the shares with workers. `fits`: the worker is no larger than what the peer is still owed. */
-function handOver(
-  { plan, options: { random } }: RoundContext,
-  { owed, size, workers }: Offer,
-  allows: (worker: Movable, peer: Peer, fits: boolean) => boolean,
-): void {
+/** Whether the worker may go to the peer. `fits`: it is no larger than what the peer is still owed. */
+type Allows = (worker: Movable, peer: Peer, fits: boolean) => boolean
+
+/** How pressing the offer is. A difference that no move would narrow is no debt, or it would seem to have lasted when one does. */
+function debtOf({ plan, options }: RoundContext, offer: Offer, allows: Allows): Debt {
+  const { resource, owed, size, workers } = offer
+  const peers = [...owed.keys()]
+  if (peers.length === 0) return 'none'
+  if (peers.some(({ isNew }) => isNew)) return 'urgent'
+  const mayGo = (worker: Movable): boolean =>
+    peers.some((peer) => allows(worker, peer, size(worker) < owed.get(peer)!))
+  const step = Math.ceil((workers.length * peers.length) / PRICED_MAX)
+  if (!workers.some((worker, i) => i % step === 0 && mayGo(worker))) return 'none'
+  if (resource !== 'work' || options.patience?.suspectsShortJob) return 'usual'
+  return peers.some((peer) => relieves(peer, plan.self)) ? 'urgent' : 'usual'
+}
+
+/** Fills the shares with workers, if the difference has lasted. */
+function handOver(round: RoundContext, offer: Offer, allows: Allows): void {
+  const { plan } = round
+  const { random, patience } = round.options
+  const { resource, owed, size, workers } = offer
+  if (patience?.hasLasted(resource, debtOf(round, offer, allows)) === false) return
+  if (round.areBrief) for (const peer of owed.keys()) if (!peer.isNew) owed.delete(peer)
   if (owed.size === 0) return
   let priced = 0
   const takers = (worker: Movable, fits: boolean): Peer[] => {

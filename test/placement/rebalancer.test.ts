@@ -103,7 +103,7 @@ t.test('fills a node again that gave its workers away, although they do little',
   node.workers = movables(20, { cpu: 0.0035, loop: 0.0035 })
   node.run({ self: own, other: own }, 20)
   node.rebalancer.coming('counter/0', 'other', node.nowMs)
-  t.ok(node.run({ self: own, other: { cpu: 0.01, loop: 0.01, workers: 2 } }, 10).length >= 7)
+  t.ok(node.run({ self: own, other: { cpu: 0.01, loop: 0.01, workers: 2 } }, 25).length >= 7)
 })
 
 t.test('takes no smaller machine for one that gave its workers away', async (t) => {
@@ -148,7 +148,7 @@ t.test('takes a node for equally fast until it can have measured its speed', asy
   const node = new Rounds()
   node.workers = movables(100, { loop: 0.006 })
   t.strictSame(node.run(loads, 6), [])
-  t.ok(node.run(loads, 6).length > 0)
+  t.ok(node.run(loads, 20).length > 0)
 })
 
 t.test('a worker that waits for the CPU leaves a starved node', async (t) => {
@@ -189,10 +189,15 @@ t.test('a starved node, whose figures gossip cuts now and then', async (t) => {
 })
 
 t.test('takes no burst for a lasting load', async (t) => {
-  const node = new Rounds()
-  node.run({ self: busy(0.3), other: busy(0.3) }, 10)
-  t.strictSame(node.run({ self: busy(0.8), other: busy(0.3) }, 2), [])
-  t.ok(node.run({ self: busy(0.8), other: busy(0.3) }, 2).length > 0)
+  for (const [loop, rounds] of [
+    [0.9, 2],
+    [0.8, 15],
+  ] as const) {
+    const node = new Rounds()
+    node.run({ self: busy(0.3), other: busy(0.3) }, 10)
+    t.strictSame(node.run({ self: busy(loop), other: busy(0.3) }, rounds), [])
+    t.ok(node.run({ self: busy(loop), other: busy(0.3) }, 2).length > 0)
+  }
 })
 
 t.test(
@@ -201,11 +206,7 @@ t.test(
     const self = { ...busy(0.6), cpu: 8 }
     t.strictSame(new Rounds().run({ self, other: { ...self, cpu: 5.1 } }, 10), [])
     const stuck = { self: { ...self, loop: 1 }, other: { ...self, loop: 0.1 } }
-    t.equal(
-      new Rounds().run(stuck, 8).length,
-      3,
-      'a full event loop is relieved, a little at a time',
-    )
+    t.equal(new Rounds().run(stuck).length, 3, 'a full event loop is relieved, a little at a time')
   },
 )
 
@@ -248,6 +249,6 @@ t.test('a saturated node with a small quota gets work, but no more than it can d
     return workOf(node.run({ self: throttled(0.6, 1), other: throttled(0.15, 0.2) }, rounds))
   }
   t.equal(given(3, 20), 0, 'one of three workers would need more than its quota')
-  const work = given(10, 8)
+  const work = given(10, 1)
   t.ok(work > 0 && work < 0.21, `${work} of the work, where a fifth fills it`)
 })

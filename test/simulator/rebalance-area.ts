@@ -12,7 +12,7 @@ const RIVALS: readonly Policy[] = ['never', 'counts']
 const LOSS_MAX = 1.5
 /** After a join of equal nodes, the fullest may have this many times the mean, if the start allows it. */
 const FULLEST_MAX = 1.6
-/** Of all workers, in one phase: those that may move back, and in its later half. */
+/** Of all workers, in one phase: those that may move back, and late. */
 const BACK_MAX = 0.03
 const LATE_MAX = 0.1
 
@@ -59,6 +59,6 @@ function faultsOf(phase: Phase, { machines, foreign, busy, idle }: Situation): s
     faults.push(`the fullest node has ${fullest.toFixed(2)} times the mean`)
   }
   if (back > BACK_MAX * (busy + idle) + 3) faults.push(`${back} workers move back`)
-  if (late > LATE_MAX * (busy + idle) + 10) faults.push(`${late} moves in the later half`)
+  if (late > LATE_MAX * (busy + idle) + 10) faults.push(`${late} late moves`)
   return faults
 }

@@ -8,6 +8,10 @@ import { QUOTA, type Situation } from './rebalance-situation.ts'
 import { Trace } from './trace.ts'
 
 export const PHASE_MS = 40_000
+/** Unequal nodes begin with differences that have to last, first in their work and then in their numbers of workers. */
+const FIRST_PHASE_MS = 60_000
+/** Moves in this last part of a phase are late. */
+const LATE_MS = 20_000
 const STEP_MS = 250
 const STATE_BYTES = 10_000
 /** The CPU time that the processes of a node still need when it is ready. */
@@ -23,7 +27,7 @@ export interface Phase {
   readonly fullestAllowed: number
   /** From when the load stayed even. Infinity: it was not at the end. */
   readonly evenMs: number
-  /** Moves for balance: all, those to a node that the worker left in this phase, and those in its later half. */
+  /** Moves for balance: all, those to a node that the worker left in this phase, and the late ones. */
   readonly moves: number
   readonly back: number
   readonly late: number
@@ -64,6 +68,7 @@ export class SituationRun {
   phase(change: number): Phase {
     const { clock, cluster } = this
     const beganMs = clock.nowMs()
+    const phaseMs = beganMs === 0 ? FIRST_PHASE_MS : PHASE_MS
     if (change < 0) cluster.removeNode(this.#serving[0]!)
     for (let i = 0; i < change; i++) this.#addNode().choresMs = STARTING_MS
     const mean = this.#situation.work / this.#serving.length
@@ -73,12 +78,12 @@ export class SituationRun {
     let fullest = 0
     let unevenMs = 0
     let slowdown = 0
-    for (let ms = STEP_MS; ms <= PHASE_MS; ms += STEP_MS) {
+    for (let ms = STEP_MS; ms <= phaseMs; ms += STEP_MS) {
       clock.runUntil(beganMs + ms)
       const now = works()
       fullest = Math.max(fullest, Math.max(...now) / mean)
       if (Math.max(...now) - Math.min(...now) > Math.max(EVEN, dearest)) unevenMs = ms
-      slowdown += (this.#slowdown() * STEP_MS) / PHASE_MS
+      slowdown += (this.#slowdown() * STEP_MS) / phaseMs
     }
     const all = cluster.arrivals.filter(({ atMs }) => atMs > beganMs)
     const moves = all.filter(({ why }) => why !== 'drain')
@@ -89,10 +94,10 @@ export class SituationRun {
     return {
       fullest,
       fullestAllowed,
-      evenMs: unevenMs === PHASE_MS ? Number.POSITIVE_INFINITY : unevenMs,
+      evenMs: unevenMs === phaseMs ? Number.POSITIVE_INFINITY : unevenMs,
       moves: moves.length,
       back: back.length,
-      late: moves.filter(({ atMs }) => atMs > beganMs + PHASE_MS / 2).length,
+      late: moves.filter(({ atMs }) => atMs > beganMs + phaseMs - LATE_MS).length,
       slowdown,
     }
   }
