@@ -1,5 +1,6 @@
 import { addressesArea } from './addresses-area.ts'
 import type { SimArea } from './area.ts'
+import { gainArea } from './gain/area.ts'
 import { gossipArea } from './gossip-area.ts'
 import {
   forceArea,
@@ -19,6 +20,7 @@ export const areas: readonly SimArea[] = [
   gossipArea,
   placementArea,
   rebalanceArea,
+  gainArea,
   requestsArea,
   moveArea,
   releaseArea,

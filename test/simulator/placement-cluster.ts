@@ -262,7 +262,8 @@ export class PlacementCluster {
   }
 }
 
-function forwarded(load: LoadVector): LoadVector {
+/** The load as it arrives second-hand. */
+export function forwarded(load: LoadVector): LoadVector {
   const capacity = {
     cpu: load.cpuCapacity,
     memoryBytes: load.memoryBytesMax,
