@@ -59,6 +59,13 @@ export class Estimate {
     this.#noise += (Math.max(NOISE_MIN ** 2, noise) - this.#noise) * NOISE_WEIGHT * novelty
   }
 
+  /** The figure is known to have this value, however noisy it has been. */
+  settle(value: number): void {
+    this.value = value
+    this.#variance = NOISE_AT_FIRST ** 2
+    this.#tail = 0
+  }
+
   /** The value is expected to change by about this much. */
   shift(change: number): void {
     this.value = Math.max(0, this.value + change)

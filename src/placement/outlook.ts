@@ -40,6 +40,8 @@ const SATURATED = 1.1
 const STARVED = { above: STARVED_STRETCH, times: 2 }
 /** For so long, the last exact CPU load of a starved node stands in for those that gossip has cut off. */
 const EXACT_KEPT_MS = 15_000
+/** An event loop that has been this busy for so long has a backlog. */
+const BACKLOG = { loop: 0.97, ms: 3_000 }
 
 const FIGURES = ['cpu', 'loop', 'ioBytesPerSecond'] as const
 type Figure = (typeof FIGURES)[number]
@@ -52,6 +54,8 @@ interface Known {
   readonly cameWith: number
   load: LoadVector
   measuredMs: number
+  /** When its event loop last had time to spare. */
+  sparedMs: number
 }
 
 export class Outlook {
@@ -103,14 +107,16 @@ export class Outlook {
       const isNew = isStarting || (mayLackWork && newForMs < NEW_PEER.forMs)
       const doubt = this.#doubt(reported.id, isNew ? NEW_PEER.doubted : doubted)
       const slowness = this.#slowness(reported.id)
-      const peer = { ...reported, load, doubt, isNew, isStarting, isRelief, slowness }
+      const latest = reported.load
+      const peer = { ...reported, load, latest, doubt, isNew, isStarting, isRelief, slowness }
       if (!areSaturated) return peer
       const { cpu, cpuCapacity } = own
       const alike = { load: { ...load, cpu, cpuCapacity }, doubt: { ...doubt, cpu: 0 } }
       const throttling = loopQuotaOf(own) / loopQuotaOf(load)
       return { ...peer, ...alike, isSaturated: true, throttling }
     })
-    return { self: { ...self, load: own, isSaturated: ownIsSaturated }, peers: expected }
+    const averaged = { ...self, load: own, latest: self.load, isSaturated: ownIsSaturated }
+    return { self: averaged, peers: expected }
   }
 
   begun(moves: readonly MoveProposal[]): void {
@@ -212,7 +218,8 @@ export class Outlook {
         loop: new Estimate(part('loop')),
         ioBytesPerSecond: new Estimate(part('ioBytesPerSecond')),
       }
-      known = { estimates, sinceMs: nowMs, cameWith: load.workers, load, measuredMs }
+      const cameWith = load.workers
+      known = { estimates, sinceMs: nowMs, cameWith, load, measuredMs, sparedMs: measuredMs }
       this.#known.set(node, known)
     }
     if (measuredMs <= known.measuredMs) return known
@@ -224,6 +231,9 @@ export class Outlook {
       estimate.blur(turnover * Math.max(estimate.value, part(figure)))
       estimate.add(part(figure), measuredMs - known.measuredMs)
     }
+    // The figure cannot rise above 100 %, so on a busy node even a great rise may pass for noise.
+    if (part('loop') < BACKLOG.loop) known.sparedMs = measuredMs
+    if (measuredMs - known.sparedMs >= BACKLOG.ms) known.estimates.loop.settle(part('loop'))
     // The CPU load of a start says nothing about later, so it is not averaged in.
     if (this.#newForMs(node, load, nowMs) < START_MS.cpu)
       known.estimates.cpu = new Estimate(part('cpu'))

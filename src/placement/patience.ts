@@ -51,13 +51,16 @@ export class Patience {
       return
     }
     this.#crowdedSinceMs ??= nowMs
-    const isLong = nowMs - this.#crowdedSinceMs >= SHORT_JOB_MS
-    if (isLong && cpu > JUMP.times * before) this.#crowdedSinceMs = nowMs
-    const crowdedMs = nowMs - this.#crowdedSinceMs
-    this.#shortJobUntilMs =
-      crowdedMs < SHORT_JOB_MS
-        ? Math.max(this.#shortJobUntilMs, nowMs + BACKLOG_TIMES * crowdedMs)
-        : Number.NEGATIVE_INFINITY
+    if (this.hasLongJob && cpu > JUMP.times * before) this.#crowdedSinceMs = nowMs
+    const untilMs = nowMs + BACKLOG_TIMES * (nowMs - this.#crowdedSinceMs)
+    this.#shortJobUntilMs = this.hasLongJob
+      ? Number.NEGATIVE_INFINITY
+      : Math.max(this.#shortJobUntilMs, untilMs)
+  }
+
+  /** Whether other programs have filled the CPU for longer than a short job does. */
+  get hasLongJob(): boolean {
+    return this.#crowdedSinceMs !== undefined && this.#nowMs! - this.#crowdedSinceMs >= SHORT_JOB_MS
   }
 
   /** Whether the load of this node may be that of a short job of another program, or the backlog that it has left. */

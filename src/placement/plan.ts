@@ -38,6 +38,12 @@ export function isMisplaced({ affinity }: Movable, node: string): boolean {
   return affinity?.whyNot?.(node) !== undefined
 }
 
+/** Whether requests are faster on the peer by the last reports, too. An average remembers a load that has ended. */
+export function isStillFaster(peer: Peer, self: Peer): boolean {
+  const there = (peer.slowness ?? 1) * slowdownOf(peer.latest ?? peer.load)
+  return there < slowdownOf(self.latest ?? self.load)
+}
+
 export class Plan {
   readonly self: Peer
   readonly peers: readonly Peer[]

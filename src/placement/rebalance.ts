@@ -33,7 +33,7 @@ import {
 } from './cost.ts'
 import { COMPARED_MAX, LOOP_FULL } from './limits.ts'
 import type { Debt, Patience } from './patience.ts'
-import { expectedMoveMs, isMisplaced, Plan } from './plan.ts'
+import { expectedMoveMs, isMisplaced, isStillFaster, Plan } from './plan.ts'
 import { sharesOf } from './shares.ts'
 import type { Demand, Movable, MoveProposal, Peer } from './types.ts'
 
@@ -243,8 +243,9 @@ function mayGain(
   peer: Peer,
 ): boolean {
   if (peer.isNew) return true
+  if (resource === 'work') return !isEasy(self) && isStillFaster(peer, self)
   // Well before the peer would send them back because of its work.
-  return resource === 'work' ? !isEasy(self) : loopLead(self, peer) > -leastGap(options) / 2
+  return loopLead(self, peer) > -leastGap(options) / 2
 }
 
 function isEasy({ load }: Peer): boolean {
@@ -256,8 +257,9 @@ function isIdle({ demand }: Movable, { load }: Peer): boolean {
 }
 
 /** Whether this node is full, and its clients would clearly fare better on the peer. */
-function relieves(peer: Peer, self: Peer): boolean {
-  const isFull = meanLoop(self.load) > LOOP_FULL || isOverloaded(self.load)
+function isUrgent({ plan: { self }, options: { patience } }: RoundContext, peer: Peer): boolean {
+  if (patience?.suspectsShortJob) return false
+  const isFull = meanLoop(self.load) > LOOP_FULL || patience?.hasLongJob === true
   return (isFull && loopLead(self, peer) > CLEARLY_LESS_BUSY) || peer.isRelief === true
 }
 
@@ -320,7 +322,7 @@ function owedShares(round: RoundContext, resource: Resource, total: Demand): Map
 type Allows = (worker: Movable, peer: Peer, fits: boolean) => boolean
 
 /** How pressing the offer is. A difference that no move would narrow is no debt, or it would seem to have lasted when one does. */
-function debtOf({ plan, options }: RoundContext, offer: Offer, allows: Allows): Debt {
+function debtOf(round: RoundContext, offer: Offer, allows: Allows): Debt {
   const { resource, owed, size, workers } = offer
   const peers = [...owed.keys()]
   if (peers.length === 0) return 'none'
@@ -329,8 +331,7 @@ function debtOf({ plan, options }: RoundContext, offer: Offer, allows: Allows): 
     peers.some((peer) => allows(worker, peer, size(worker) < owed.get(peer)!))
   const step = Math.ceil((workers.length * peers.length) / PRICED_MAX)
   if (!workers.some((worker, i) => i % step === 0 && mayGo(worker))) return 'none'
-  if (resource !== 'work' || options.patience?.suspectsShortJob) return 'usual'
-  return peers.some((peer) => relieves(peer, plan.self)) ? 'urgent' : 'usual'
+  return resource === 'work' && peers.some((peer) => isUrgent(round, peer)) ? 'urgent' : 'usual'
 }
 
 /** Fills the shares with workers, if the difference has lasted. */

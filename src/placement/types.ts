@@ -14,6 +14,8 @@ export interface Candidate {
 export interface Peer extends Omit<Candidate, 'sentSince'> {
   /** Only for this node, while its workers grow fast: the `memoryBytes` to which it has to come down. */
   readonly memoryBytesAim?: number | undefined
+  /** Its last report, while `load` is an average. Absent: they are the same. */
+  readonly latest?: LoadVector
   /** How much of its lead over this node may be noise. Absent: the loads are exact. */
   readonly doubt?: Demand
   /** How many times longer work takes on a core there than here. Absent: about as long. */
