@@ -70,16 +70,12 @@ export class Patience {
 
   /** Call it once a round for each resource. */
   hasLasted(resource: Resource, debt: Debt): boolean {
-    const most = LASTING_MS + GAP_TIMES * GAP_MS
     // A difference that a node finds in its first round has not just come.
     const before = this.#owedMs.get(resource) ?? LASTING_MS
-    const after = {
-      none: before - GAP_TIMES * this.#stepMs,
-      usual: before + this.#stepMs,
-      urgent: most,
-    }[debt]
-    this.#owedMs.set(resource, Math.min(most, Math.max(0, after)))
-    return debt !== 'none' && after >= LASTING_MS
+    const after = before + (debt === 'none' ? -GAP_TIMES : 1) * this.#stepMs
+    const counts = debt === 'urgent' || (debt === 'usual' && after >= LASTING_MS)
+    this.#owedMs.set(resource, counts ? LASTING_MS + GAP_TIMES * GAP_MS : Math.max(0, after))
+    return counts || after > LASTING_MS
   }
 
   #isSurging(load: LoadVector): boolean {

@@ -38,10 +38,10 @@ export function isMisplaced({ affinity }: Movable, node: string): boolean {
   return affinity?.whyNot?.(node) !== undefined
 }
 
-/** Whether requests are faster on the peer by the last reports, too. An average remembers a load that has ended. */
-export function isStillFaster(peer: Peer, self: Peer): boolean {
-  const there = (peer.slowness ?? 1) * slowdownOf(peer.latest ?? peer.load)
-  return there < slowdownOf(self.latest ?? self.load)
+/** How many times as long a request takes on this node as on the peer: by their average loads, or by their last reports. */
+export function speedup(self: Peer, peer: Peer, by: 'load' | 'latest'): number {
+  const there = (peer.slowness ?? 1) * slowdownOf(peer[by] ?? peer.load)
+  return slowdownOf(self[by] ?? self.load) / there
 }
 
 export class Plan {

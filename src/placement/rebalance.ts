@@ -33,7 +33,7 @@ import {
 } from './cost.ts'
 import { COMPARED_MAX, LOOP_FULL } from './limits.ts'
 import type { Debt, Patience } from './patience.ts'
-import { expectedMoveMs, isMisplaced, isStillFaster, Plan } from './plan.ts'
+import { expectedMoveMs, isMisplaced, Plan, speedup } from './plan.ts'
 import { sharesOf } from './shares.ts'
 import type { Demand, Movable, MoveProposal, Peer } from './types.ts'
 
@@ -47,8 +47,10 @@ const ROUNDS_UNSEEN = 2
 const URGENT_TIMES = 3
 /** Times the usual difference (`leastGap`) that is needed between saturated nodes, */
 const SATURATED_TIMES = 6
-/** and in the number of workers, which matters only when idle ones wake up. */
+/** in the number of workers, which matters only when idle ones wake up, */
 const NUMBER_TIMES = 2
+/** and in the logarithm of the time of a request: a smaller gain than 1.5 times is not worth what may await it on the peer. */
+const SPEEDUP_TIMES = 10
 /** The difference between two event loops for which a worker moves again at once. */
 const FAR_LESS_BUSY = 0.5
 /** A worker is young up to this age. It is short enough for a node that is full from the start. */
@@ -243,9 +245,10 @@ function mayGain(
   peer: Peer,
 ): boolean {
   if (peer.isNew) return true
-  if (resource === 'work') return !isEasy(self) && isStillFaster(peer, self)
   // Well before the peer would send them back because of its work.
-  return loopLead(self, peer) > -leastGap(options) / 2
+  if (resource !== 'work') return loopLead(self, peer) > -leastGap(options) / 2
+  // An average remembers a load that has ended.
+  return !isEasy(self) && speedup(self, peer, 'latest') > 1
 }
 
 function isEasy({ load }: Peer): boolean {
@@ -259,8 +262,9 @@ function isIdle({ demand }: Movable, { load }: Peer): boolean {
 /** Whether this node is full, and its clients would clearly fare better on the peer. */
 function isUrgent({ plan: { self }, options: { patience } }: RoundContext, peer: Peer): boolean {
   if (patience?.suspectsShortJob) return false
-  const isFull = meanLoop(self.load) > LOOP_FULL || patience?.hasLongJob === true
-  return (isFull && loopLead(self, peer) > CLEARLY_LESS_BUSY) || peer.isRelief === true
+  if (peer.isRelief || (patience?.hasLongJob && !isOverloaded(peer.load))) return true
+  const loop = Math.min(meanLoop(self.load), meanLoop(self.latest ?? self.load))
+  return loop > LOOP_FULL && loopLead(self, peer) > CLEARLY_LESS_BUSY
 }
 
 /** By how much less the resource must cost on the peer, as a fraction of a node. */
@@ -324,9 +328,10 @@ type Allows = (worker: Movable, peer: Peer, fits: boolean) => boolean
 /** How pressing the offer is. A difference that no move would narrow is no debt, or it would seem to have lasted when one does. */
 function debtOf(round: RoundContext, offer: Offer, allows: Allows): Debt {
   const { resource, owed, size, workers } = offer
-  const peers = [...owed.keys()]
+  if (owed.keys().some(({ isNew }) => isNew)) return 'urgent'
+  const least = resource === 'work' ? 2 ** (SPEEDUP_TIMES * leastGap(round.options)) : 0
+  const peers = [...owed.keys()].filter((peer) => speedup(round.plan.self, peer, 'load') >= least)
   if (peers.length === 0) return 'none'
-  if (peers.some(({ isNew }) => isNew)) return 'urgent'
   const mayGo = (worker: Movable): boolean =>
     peers.some((peer) => allows(worker, peer, size(worker) < owed.get(peer)!))
   const step = Math.ceil((workers.length * peers.length) / PRICED_MAX)

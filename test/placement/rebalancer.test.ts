@@ -3,7 +3,7 @@ import { seededRandom } from '../../src/base/world.ts'
 import type { LoadVector } from '../../src/gossip/types.ts'
 import { REQUESTS_PER_CORE } from '../../src/placement/limits.ts'
 import { type Batch, Rebalancer } from '../../src/placement/rebalancer.ts'
-import type { Movable, MoveProposal } from '../../src/placement/types.ts'
+import type { Affinity, Movable, MoveProposal } from '../../src/placement/types.ts'
 import { candidate, movables } from './loads.ts'
 
 type Loads = Record<string, Partial<LoadVector>>
@@ -251,4 +251,110 @@ t.test('a saturated node with a small quota gets work, but no more than it can d
   t.equal(given(3, 20), 0, 'one of three workers would need more than its quota')
   const work = given(10, 1)
   t.ok(work > 0 && work < 0.21, `${work} of the work, where a fifth fills it`)
+})
+
+const EVEN = { self: busy(0.3), other: busy(0.3) }
+
+/** A node that has been as busy as its peer for a while. */
+function settled(loads: Loads = EVEN): Rounds {
+  const node = new Rounds()
+  node.run(loads, 20)
+  return node
+}
+
+t.test('a difference that comes and goes never adds up', async (t) => {
+  const node = settled()
+  const moves = Array.from({ length: 10 }, () => [
+    ...node.run({ ...EVEN, self: busy(0.7) }, 8),
+    ...node.run(EVEN, 8),
+  ])
+  t.strictSame(moves.flat(), [])
+})
+
+t.test('a node that other programs fill waits for longer than a short job takes', async (t) => {
+  const crowded = { ...EVEN, self: { ...busy(1), cpu: 8 } }
+  const brief = settled()
+  t.strictSame(brief.run(crowded, 6), [])
+  t.strictSame(brief.run({ ...EVEN, self: busy(1) }, 5), [], 'and for the backlog of that job')
+  t.ok(settled().run(crowded, 9).length > 0)
+})
+
+t.test('a node whose own workers fill its CPU does not wait', async (t) => {
+  const using = (cpu: number) => [{ name: 'counter', workers: 100, cpu: cpu / 100, stateBytes: 0 }]
+  const node = settled({ ...EVEN, self: { ...busy(0.3), classes: using(0.3) } })
+  t.ok(node.run({ ...EVEN, self: { ...busy(1), cpu: 8, classes: using(0.9) } }, 4).length > 0)
+})
+
+t.test('a full event loop counts, however noisy its figure has been', async (t) => {
+  const node = new Rounds()
+  for (let i = 0; i < 60; i++) node.run({ self: busy(i % 2 ? 0.8 : 0.4), other: busy(0.6) })
+  t.ok(node.run({ self: busy(1), other: busy(0.6) }, 4).length > 0)
+})
+
+t.test('work stays on a node where hardly a request waits', async (t) => {
+  const node = new Rounds()
+  node.workers = movables(100, { cpu: 0.002, loop: 0.002 })
+  t.strictSame(node.run({ self: busy(0.2), other: busy(0.02) }, 30), [])
+})
+
+t.test('a large machine gets no work while its event loop is the busier one', async (t) => {
+  const self = { ...busy(0.5), cpuCapacity: 1, requestsMax: REQUESTS_PER_CORE }
+  const other = { ...busy(0.6), cpuCapacity: 8, requestsMax: 8 * REQUESTS_PER_CORE }
+  t.strictSame(new Rounds().run({ self, other }, 30), [])
+})
+
+t.test('idle workers do not go to a node whose event loop one worker blocks', async (t) => {
+  const moves = (loop: number): number => {
+    const node = new Rounds()
+    node.workers = movables(100)
+    return node.run({ self: { workers: 100 }, other: { workers: 60, loop } }, 30).length
+  }
+  t.equal(moves(0.6), 0)
+  t.ok(moves(0) > 0)
+})
+
+t.test('workers that live for seconds go only to a node that has joined', async (t) => {
+  const withYoung = (count: number): Rounds => {
+    const node = new Rounds()
+    node.workers = node.workers.map((one, i) => (i < count ? { ...one, ageMs: 5_000 } : one))
+    return node
+  }
+  const loads = { self: busy(0.9), other: busy(0.2) }
+  const moved = withYoung(40).run(loads)
+  t.ok(moved.length > 0 && moved.every(({ worker }) => Number(worker.split('/')[1]) >= 40))
+  t.strictSame(withYoung(60).run(loads, 30), [], 'where they do most of the work, all stay')
+  t.ok(withYoung(100).run({ self: loads.self, fresh: {} }).length > 0)
+})
+
+t.test('a worker that has moved follows a rule at once, and its traffic later', async (t) => {
+  const received = (affinity: Affinity): Rounds => {
+    const node = new Rounds()
+    node.workers = [{ ...node.workers[0]!, affinity }]
+    node.rebalancer.coming('counter/0', 'other', 0)
+    return node
+  }
+  const node = received({
+    traffic: [{ nodes: ['other'], messagesPerSecond: 99, bytesPerSecond: 0 }],
+  })
+  t.strictSame(node.run(EVEN, 55), [])
+  t.ok(node.run(EVEN, 15).length > 0)
+  t.ok(received({ near: ['other'] }).run(EVEN, 10).length > 0)
+})
+
+t.test('a short job does not tip a slight preference', async (t) => {
+  const node = settled()
+  const traffic = [{ nodes: ['other'], messagesPerSecond: 1, bytesPerSecond: 0 }]
+  node.workers = node.workers.map((worker) => ({ ...worker, affinity: { traffic } }))
+  t.strictSame(node.run({ ...EVEN, self: { ...busy(0.3), cpu: 8 } }, 5), [])
+})
+
+t.test('a batch goes on when one of its moves gives way', async (t) => {
+  const loads = { self: busy(0.9), other: busy(0.2) }
+  const node = new Rounds()
+  const [first, ...rest] = node.begin(loads)[0]!.moves
+  node.rebalancer.skipped(first!)
+  t.equal(node.rebalancer.leaving.size, rest.length)
+  t.strictSame(node.begin(loads), [])
+  for (const move of rest) node.rebalancer.skipped(move)
+  t.ok(node.run(loads, 5).length > 0, 'and ends with its last')
 })

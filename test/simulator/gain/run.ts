@@ -23,8 +23,8 @@ export interface Service {
 export class GainRun {
   readonly clock = new VirtualClock()
   readonly cluster: GainCluster
-  /** Of each client: how many times its usual requests it sends. */
-  readonly surges: number[]
+  /** By worker: how many times its usual requests it gets. */
+  readonly #surges = new Map<string, number>()
   readonly #situation: Situation
   readonly #timesMs: number[] = []
   #answered = 0
@@ -35,7 +35,6 @@ export class GainRun {
     const { workers, skew, perSecond } = situation
     const weights = Array.from({ length: workers }, (_, i) => (i + 1) ** -skew)
     const total = weights.reduce((sum, weight) => sum + weight, 0)
-    this.surges = weights.map(() => 1)
     const seeds = seededRandom(init.seed + 3)
     const generator = (): Random => seededRandom(Math.floor(seeds.next() * 2 ** 31))
     for (const [i, weight] of weights.entries()) {
@@ -43,6 +42,10 @@ export class GainRun {
       const atMs = BEGIN_MS.first + seeds.next() * (BEGIN_MS.last - BEGIN_MS.first)
       this.clock.after(atMs, () => this.#client(i, (perSecond * weight) / total, own))
     }
+  }
+
+  surge(workers: readonly string[], times: number): void {
+    for (const name of workers) this.#surges.set(name, times)
   }
 
   /** What the clients have got from their beginning until then. */
@@ -76,7 +79,10 @@ export class GainRun {
     let worker = open()
 
     const askLater = (): void =>
-      void clock.after(exponential(own.asks, 1_000 / perSecond / this.surges[index]!), ask)
+      void clock.after(
+        exponential(own.asks, 1_000 / perSecond / (this.#surges.get(worker.name) ?? 1)),
+        ask,
+      )
     const ask = (): void => {
       const askedMs = clock.nowMs()
       const done = (isAnswered: boolean): void => {

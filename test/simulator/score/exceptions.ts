@@ -11,6 +11,21 @@ export interface Exceptions {
 }
 
 export const EXCEPTIONS: Readonly<Record<string, Exceptions>> = {
+  // In 0.7.0, a node is only suspect or not, and a move that gives way ends its batch.
+  '13f7177d': {
+    patches: [
+      [
+        'test/simulator/gain/node.ts',
+        'doubtOf(peer, this.#clock.nowMs()) !== undefined',
+        'isSuspect(peer, this.#clock.nowMs())',
+      ],
+      [
+        'test/simulator/gain/cluster.ts',
+        'from.rebalancer.skipped(move)',
+        'return from.rebalancer.giveUp(batch)',
+      ],
+    ],
+  },
   // The gate of 0.6.0 has no judge, whose invariant the simulator checks.
   '7bd04193': {
     patches: [
