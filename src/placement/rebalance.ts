@@ -328,12 +328,15 @@ type Allows = (worker: Movable, peer: Peer, fits: boolean) => boolean
 /** How pressing the offer is. A difference that no move would narrow is no debt, or it would seem to have lasted when one does. */
 function debtOf(round: RoundContext, offer: Offer, allows: Allows): Debt {
   const { resource, owed, size, workers } = offer
-  if (owed.keys().some(({ isNew }) => isNew)) return 'urgent'
+  if ([...owed.keys()].some(({ isNew }) => isNew)) return 'urgent'
   const least = resource === 'work' ? 2 ** (SPEEDUP_TIMES * leastGap(round.options)) : 0
   const peers = [...owed.keys()].filter((peer) => speedup(round.plan.self, peer, 'load') >= least)
   if (peers.length === 0) return 'none'
   const mayGo = (worker: Movable): boolean =>
-    peers.some((peer) => allows(worker, peer, size(worker) < owed.get(peer)!))
+    peers
+      // The age of a young worker and the difference may grow at the same time.
+      .filter((peer) => isYoung(worker) || !rests(round.plan, worker, peer))
+      .some((peer) => allows(worker, peer, size(worker) < owed.get(peer)!))
   const step = Math.ceil((workers.length * peers.length) / PRICED_MAX)
   if (!workers.some((worker, i) => i % step === 0 && mayGo(worker))) return 'none'
   return resource === 'work' && peers.some((peer) => isUrgent(round, peer)) ? 'urgent' : 'usual'

@@ -219,7 +219,7 @@ t.test('a worker that has moved stays, unless a node is far ahead, new or was aw
   const loads = { self: busy(0.6), other: busy(0.3) }
   const node = received()
   t.strictSame(node.run(loads, 50), [])
-  t.ok(node.run(loads, 15).length > 0, 'after a minute')
+  t.ok(node.run(loads, 30).length > 0, 'after a minute')
   t.ok(received().run({ self: busy(0.9), other: busy(0) }).length > 0)
   t.strictSame(received().run({ ...loads, third: busy(0.3) }, 10), [], 'nor does it move on')
   const joined = received()
