@@ -24,17 +24,18 @@ t.test('in drawn situations, clients fare no worse than without moves', async (t
 for (const [name, situation] of Object.entries({
   'short jobs fill its machines': withShortJobs(MACHINE, 0.3),
   'short jobs fill its quotas': withShortJobs({ cores: 0.3, isQuota: true }, 0.1),
-  'the front is beside one node': {
-    ...threeNodes(MACHINE, 0.25),
-    workers: 12,
-    isFrontOnFirst: true,
-  },
 })) {
   t.test(`a steady cluster rests, although ${name}`, async (t) => {
     const moves = countSteadyMoves(runOf(situation, 30_000))
     t.ok(moves <= situation.workers / 10, `${moves} moves in ten minutes`)
   })
 }
+
+t.test('a front draws no workers to the node on its machine', async (t) => {
+  const talkative = { workers: 30, perSecond: 1_800, cpuMs: 0.3, isFrontOnFirst: true }
+  const { moves } = runOf({ ...threeNodes(MACHINE, 0), ...talkative }, 40_000).cluster
+  t.ok(moves.length <= 3, `${moves.length} moves`)
+})
 
 t.test('a node that its workers fill is relieved within 10 s', async (t) => {
   for (const load of [0.1, 0.3]) {
