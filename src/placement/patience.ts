@@ -71,7 +71,7 @@ export class Patience {
   /** Call it once a round for each resource. */
   hasLasted(resource: Resource, debt: Debt): boolean {
     // A difference that a node finds in its first round has not just come.
-    const before = this.#owedMs.get(resource) ?? LASTING_MS
+    const before = this.#owedMs.get(resource) ?? (debt === 'none' ? 0 : LASTING_MS)
     const after = before + (debt === 'none' ? -GAP_TIMES : 1) * this.#stepMs
     const counts = debt === 'urgent' || (debt === 'usual' && after >= LASTING_MS)
     this.#owedMs.set(resource, counts ? LASTING_MS + GAP_TIMES * GAP_MS : Math.max(0, after))
