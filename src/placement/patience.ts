@@ -17,8 +17,8 @@ const SHORT_JOB_MS = 7_000
 const JUMP = { times: 1.5, ms: 3_000 }
 /** The work that has piled up during such a job may take so many times as long as the job. */
 const BACKLOG_TIMES = 2
-/** The workers fill the CPU themselves if their use has risen by this part of what they can get, within about this time. */
-const SURGE = { part: 0.15, ms: 10_000 }
+/** The workers fill the CPU themselves if their use has risen by one part of what they can get to over another, within about this time. */
+const SURGE = { by: 0.15, to: 0.6, ms: 10_000 }
 /** A round that comes later says nothing about the time in between. */
 const STEP_MS_MAX = 3_000
 
@@ -82,6 +82,7 @@ export class Patience {
     const used = load.classes.reduce((sum, { workers, cpu }) => sum + workers * cpu, 0)
     const low = Math.min(used, this.#lowCpu)
     this.#lowCpu = low + ((used - low) * this.#stepMs) / SURGE.ms
-    return used - low > SURGE.part * Math.min(load.cpuCapacity, loopsOf(load) * speedOf(load))
+    const most = Math.min(load.cpuCapacity, loopsOf(load) * speedOf(load))
+    return used - low > SURGE.by * most && used > SURGE.to * most
   }
 }
