@@ -200,7 +200,9 @@ function evenOutNumber(round: RoundContext, workers: readonly Movable[]): void {
   const lightest = sortedBy(workers, ({ demand }) => sizeOf(plan, 'work', demand))
   handOver(round, numberOffer(round, lightest), (worker, peer, fits) => {
     if (!plan.pays(worker, peer, fits ? undefined : saving)) return false
-    return isSlight(round, worker, peer) || staysLessBusy(worker, peer)
+    // Where nobody waits, noise in the work would only spread these moves over minutes.
+    const areEasy = isEasy(plan.self) && isEasy(peer)
+    return areEasy || isSlight(round, worker, peer) || staysLessBusy(worker, peer)
   })
 }
 
