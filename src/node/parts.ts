@@ -80,7 +80,7 @@ export function nodeParts(
   const gate = new Gate({
     membership: gossip,
     unreportedWorkers,
-    doubtOf: (id) => member.sickWatch.checkup.doubtOf(id, world.clock.nowMs()),
+    doubtOf: (id, name) => member.sickWatch.checkup.doubtOf(id, world.clock.nowMs(), name),
     onlyWarns: () => config().sickMembers === 'warn',
     clock: world.clock,
   })

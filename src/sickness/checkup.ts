@@ -3,7 +3,7 @@
  * returns what to send. A member judges only itself; fronts are witnesses for nodes.
  */
 import type { Sickness } from '../gossip/types.ts'
-import { type Finding, worstOf } from './compare.ts'
+import { type Finding, joined, wordsFor, worstOf } from './compare.ts'
 import { CutOffs } from './cut-offs.ts'
 import { WINDOW_MS } from './figures.ts'
 import { Handover } from './handover.ts'
@@ -160,7 +160,10 @@ export class Checkup {
     const counts =
       this.#verdict.score > 0 && !condition.isExcused && condition.mustStay === undefined
     const slowness = this.#isCold(nowMs) ? undefined : slownessOfNode(own, ofFronts)
-    const lesser = slowness ?? condition.doubt
+    const lesser = joined([
+      slowness,
+      condition.doubt === undefined ? undefined : { words: condition.doubt },
+    ])
     this.#doubt.round({ evidence, own, lesser, hasNewWork: this.#own.isWorking, counts }, nowMs)
     const isSick = this.sickness !== undefined
     const paths = { nodes: this.#others.nodesOnPaths, findings: own, places, isSick }
@@ -206,10 +209,12 @@ export class Checkup {
     return stays ? `${words}; it stays in service, because ${this.#obstacle}` : words
   }
 
-  /** Why the clients of a node, which may be this one, would fare worse there than at its peers. Undefined: nothing says so. */
-  doubtOf(id: string, nowMs: number): string | undefined {
-    if (id === this.#self.id) return this.#doubt.words
-    return this.#lateOthers.has(id) ? 'its timers are late' : this.#others.doubtOf(id, nowMs)
+  /** Why the clients of a node, which may be this one, would fare worse there than at its peers: those of that class, or of any. Undefined: nothing says so. */
+  doubtOf(id: string, nowMs: number, className?: string): string | undefined {
+    if (id === this.#self.id) return wordsFor(this.#doubt.doubt, className)
+    return this.#lateOthers.has(id)
+      ? 'its timers are late'
+      : this.#others.doubtOf(id, nowMs, className)
   }
 
   /** Whether a peer has just said that it is probably sick. A node then tests the store, which may be away for all. */
@@ -326,7 +331,7 @@ export class Checkup {
 
   #reports({ spare, isDrained, lacksStore }: Condition): Effects['reports'] {
     const { lags } = this.#lateness
-    const { isSuspect, words: doubt } = this.#doubt
+    const { isSuspect, doubt } = this.#doubt
     const isPeer = (node: string, id: string): boolean => {
       const [subject, other] = [this.#others.get(node), this.#others.get(id)]
       if (subject?.release === undefined || other?.release !== subject.release) return false

@@ -42,8 +42,31 @@ export interface Finding {
   readonly excess: number
   /** The evidence for operators. Empty if it is well. */
   readonly words: string
-  /** The evidence that most workers are clearly slower than at the peers, whatever the level. Absent: they are not. */
-  readonly slowness?: string
+  /** Most workers of these classes are clearly slower than at the peers, whatever the level. */
+  readonly slowness?: Doubt
+}
+
+/** Why a node should get no further workers. */
+export interface Doubt {
+  readonly words: string
+  /** Absent: of any class. */
+  readonly classes?: readonly string[]
+}
+
+/** The first evidence, for the classes of all. */
+export function joined(doubts: readonly (Doubt | undefined)[]): Doubt | undefined {
+  const all = doubts.filter((doubt) => doubt !== undefined)
+  const ofAny = all.find(({ classes }) => classes === undefined)
+  if (ofAny || all.length === 0) return ofAny
+  return { words: all[0]!.words, classes: [...new Set(all.flatMap(({ classes }) => classes!))] }
+}
+
+export function wordsFor(
+  doubt: Doubt | undefined,
+  className: string | undefined,
+): string | undefined {
+  const isMeant = className === undefined || (doubt?.classes?.includes(className) ?? true)
+  return isMeant ? doubt?.words : undefined
 }
 
 export const WELL: Finding = { level: 'well', excess: 0, words: '' }
@@ -130,7 +153,7 @@ function slownessOf(
   own: Window,
   peersOf: () => readonly Figures[],
   { work, others }: Comparison,
-): string | undefined {
+): Doubt | undefined {
   const { mediansMs } = own
   const lastsAbove = (limitMs: number): boolean =>
     mediansMs.filter((ms) => ms > limitMs).length >= Math.max(SLOW_ROUNDS_MIN, mediansMs.length / 2)
@@ -155,7 +178,8 @@ function slownessOf(
   const peerUnits = sum(peers.map((peer) => sum(peer.units)))
   if (chanceOf(scaled(here, sum(units)), scaled(there, peerUnits)) > SLOW_CHANCE_MAX)
     return undefined
-  return `${work} take ${duration(typicalMs)}, against ${duration(peersMs)} ${others}`
+  const words = `${work} take ${duration(typicalMs)}, against ${duration(peersMs)} ${others}`
+  return { words, classes: work.split(' ').slice(-1) }
 }
 
 /** The most severe one. Undefined: there is none. */

@@ -1,5 +1,5 @@
 /** What a member knows of the other members: their states from gossip, and their last reports. */
-import type { Finding } from './compare.ts'
+import { type Finding, wordsFor } from './compare.ts'
 import { EVIDENCE_MS, SILENCE_MS } from './cut-offs.ts'
 import { WINDOW_MS } from './figures.ts'
 import type { Report, Room } from './report.ts'
@@ -145,14 +145,17 @@ export class Others {
   }
 
   /** See `Checkup.doubtOf`. */
-  doubtOf(id: string, nowMs: number): string | undefined {
+  doubtOf(id: string, nowMs: number, className?: string): string | undefined {
     const heard = this.#heard.get(id)
     if (heard === undefined) return undefined
     // A node that was cut off reports little load, and learns only later that its clients have suffered.
     if (this.#isInterrupted(heard, nowMs) || nowMs - heard.resumedMs < EVIDENCE_MS)
       return 'its reports were interrupted'
     if (nowMs - heard.atMs >= WINDOW_MS) return undefined
-    return heard.report.doubt ?? (heard.report.isSuspect ? 'it may be sick' : undefined)
+    return (
+      wordsFor(heard.report.doubt, className) ??
+      (heard.report.isSuspect ? 'it may be sick' : undefined)
+    )
   }
 
   hasSuspectPeer(nowMs: number): boolean {

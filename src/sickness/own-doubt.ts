@@ -1,5 +1,5 @@
 /** Whether a node asks its peers for no further workers, long before it may count as sick. */
-import type { Finding } from './compare.ts'
+import type { Doubt, Finding } from './compare.ts'
 import { COMMITS } from './sampler.ts'
 import type { Evidence } from './verdict.ts'
 
@@ -14,7 +14,7 @@ interface Signs {
   readonly evidence: Evidence
   readonly own: ReadonlyMap<string, Finding>
   /** Evidence that makes no node sick, such as that of `slownessOfNode`. */
-  readonly lesser: string | undefined
+  readonly lesser: Doubt | undefined
   readonly hasNewWork: boolean
   /** Whether bad work may make the node sick now. */
   readonly counts: boolean
@@ -24,7 +24,7 @@ export class OwnDoubt {
   /** The node is probably sick. */
   isSuspect = false
   /** The evidence that it is probably sick, or only slow. Undefined: there is none. */
-  words: string | undefined
+  doubt: Doubt | undefined
   #workedMs = Number.NEGATIVE_INFINITY
 
   round({ evidence, own, lesser, hasNewWork, counts }: Signs, nowMs: number): void {
@@ -34,6 +34,6 @@ export class OwnDoubt {
     const accusation = evidence.level === 'clear' ? evidence : commits
     const isAccused = accusation !== undefined && accusation.level !== 'well'
     this.isSuspect = isAccused && counts && nowMs - this.#workedMs < UNTESTED_MS
-    this.words = this.isSuspect ? accusation!.words : lesser
+    this.doubt = this.isSuspect ? { words: accusation!.words } : lesser
   }
 }

@@ -1,10 +1,12 @@
 /** What members tell each other twice a second while they have work. A report fits into a datagram of gossip. */
-import type { Finding } from './compare.ts'
+import type { Doubt, Finding } from './compare.ts'
 import { BUCKETS, type Figures } from './figures.ts'
 
 export const REPORT_BYTES_MAX = 1_000
 const WORDS_LENGTH_MAX = 300
 const DOUBT_LENGTH_MAX = 120
+/** With more classes, a doubt is about all. */
+const DOUBT_CLASSES_MAX = 4
 
 /** Cores and memory. */
 export interface Room {
@@ -24,7 +26,7 @@ export interface Report {
   /** The sender is a node that is probably sick, and peers test the store. Members of 0.7.0 know only this, and no `doubt`. */
   readonly isSuspect?: boolean
   /** The sender is a node whose clients fare clearly worse than those of its peers, with the evidence. */
-  readonly doubt?: string
+  readonly doubt?: Doubt
   /** The sender is a node that the store does not answer. */
   readonly lacksStore?: boolean
   /** The rounds of the sender are late, which it announces to all only if it has work. */
@@ -40,7 +42,7 @@ export interface Report {
 /** Leaves out the last figures if they do not fit. */
 export function encodeReport(report: Report): string {
   const { finding, why, doubt } = report
-  const slowness = finding?.slowness?.slice(0, DOUBT_LENGTH_MAX)
+  const slowness = finding?.slowness && shortened(finding.slowness)
   const short = {
     ...report,
     ...(finding && {
@@ -50,7 +52,7 @@ export function encodeReport(report: Report): string {
         ...(slowness && { slowness }),
       },
     }),
-    ...(doubt !== undefined && { doubt: doubt.slice(0, DOUBT_LENGTH_MAX) }),
+    ...(doubt !== undefined && { doubt: shortened(doubt) }),
     ...(why !== undefined && { why: why.slice(0, WORDS_LENGTH_MAX) }),
   }
   const figures = [...(report.figures ?? [])]
@@ -60,17 +62,22 @@ export function encodeReport(report: Report): string {
   }
 }
 
+function shortened({ words, classes }: Doubt): Doubt {
+  const areFew = classes !== undefined && classes.length <= DOUBT_CLASSES_MAX
+  return { words: words.slice(0, DOUBT_LENGTH_MAX), ...(areFew && { classes }) }
+}
+
 /** Undefined: it is malformed. Later releases may add fields. */
 export function decodeReport(text: string): Report | undefined {
   try {
     const report = JSON.parse(text) as Report
-    const { figures = [], spare, finding, why = '', doubt = '' } = report
+    const { figures = [], spare, finding, why = '', doubt } = report
     const isValid =
       figures.every(([, each]) => areFigures(each)) &&
       (spare === undefined || [spare.cores, spare.bytes].every(Number.isFinite)) &&
       (finding === undefined || isFinding(finding)) &&
       typeof why === 'string' &&
-      typeof doubt === 'string'
+      isDoubt(doubt)
     return isValid ? report : undefined
   } catch {
     return undefined
@@ -84,9 +91,11 @@ function areFigures({ rounds, units, typicalMs, leftOut = [0, 0] }: Figures): bo
   return areHistograms && areCounts(leftOut, 2) && Number.isFinite(typicalMs)
 }
 
-function isFinding({ level, excess, words, slowness = '' }: Finding): boolean {
+function isFinding({ level, excess, words, slowness }: Finding): boolean {
   const isLevel = level === 'well' || level === 'worse' || level === 'clear'
-  return (
-    isLevel && Number.isFinite(excess) && typeof words === 'string' && typeof slowness === 'string'
-  )
+  return isLevel && Number.isFinite(excess) && typeof words === 'string' && isDoubt(slowness)
+}
+
+function isDoubt({ words, classes = [] }: Doubt = { words: '' }): boolean {
+  return typeof words === 'string' && classes.every((name) => typeof name === 'string')
 }

@@ -10,12 +10,14 @@ export const SAMPLES_PER_ROUND = 32
 const OPEN_MS_MIN = 250
 /** Work that runs for longer is no longer watched. */
 const OPEN_MS_MAX = 5_000
+/** Untimed work is watched for longer, because only its end says anything. */
+const UNTIMED_MS_MAX = 60_000
 /** Spreads the gaps between samples, so that they do not fall into step with the workers of a client. */
 const GOLDEN_RATIO = (Math.sqrt(5) - 1) / 2
 
 /** What a sample is of. */
 export interface Work {
-  /** Only work of one kind is compared: `requests for room`. Text after a tab tells kinds apart, and is not shown. */
+  /** Only work of one kind is compared: `requests for room`. That of workers ends with their class. Text after a tab tells kinds apart, and is not shown. */
   readonly kind: string
   /** All samples of one worker have the same number, and count as one. Undefined: each sample counts. */
   readonly unit?: number | undefined
@@ -108,7 +110,7 @@ export class Sampler {
       if (outcome === undefined) {
         if (ms >= OPEN_MS_MIN && !sample.isUntimed)
           outcomes.push({ ...sample.of, ms, result: 'open' })
-        if (ms >= 0 && ms < OPEN_MS_MAX) open.push(sample)
+        if (ms >= 0 && ms < (sample.isUntimed ? UNTIMED_MS_MAX : OPEN_MS_MAX)) open.push(sample)
       } else if (outcome !== 'discarded') outcomes.push(outcome)
     }
     this.#samples = open

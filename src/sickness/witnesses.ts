@@ -1,7 +1,15 @@
 /** What nodes and fronts compare, and how their findings become evidence against the member itself. */
 import { hashText } from '../base/rendezvous.ts'
 import { BroughtTrouble } from './brought-trouble.ts'
-import { type Comparison, compare, compareNode, type Finding, worstOf } from './compare.ts'
+import {
+  type Comparison,
+  compare,
+  compareNode,
+  type Doubt,
+  type Finding,
+  joined,
+  worstOf,
+} from './compare.ts'
 import { type Figures, WINDOW_MS, type Window, Windows } from './figures.ts'
 import type { Report } from './report.ts'
 import { COMMITS, FIRST_TURNS, type Outcome } from './sampler.ts'
@@ -141,7 +149,7 @@ export class NodeWork {
           return peers
         }
         const both = [findings.get(node), compareNode(window, peersOf, how)]
-        const [worst, slowness] = [worstOf(both), both[0]?.slowness ?? both[1]?.slowness]
+        const [worst, slowness] = [worstOf(both), joined(both.map((each) => each?.slowness))]
         if (worst) findings.set(node, slowness === undefined ? worst : { ...worst, slowness })
       }
     }
@@ -177,10 +185,10 @@ export function evidenceOfNode(own: ReadonlyMap<string, Finding>, voted: Evidenc
 export function slownessOfNode(
   own: ReadonlyMap<string, Finding>,
   ofFronts: readonly Finding[],
-): string | undefined {
+): Doubt | undefined {
   const accusing = ofFronts.filter(({ slowness }) => slowness !== undefined)
-  if (2 * accusing.length > ofFronts.length) return accusing[0]!.slowness
-  return [...own.values()].find(({ slowness }) => slowness !== undefined)?.slowness
+  const counted = 2 * accusing.length > ofFronts.length ? accusing : []
+  return joined([...counted, ...own.values()].map(({ slowness }) => slowness))
 }
 
 function excessOf(findings: readonly Finding[]): number {

@@ -26,7 +26,8 @@ interface Situation {
   readonly isMemoryShort?: boolean
   /** The load of the other node. */
   readonly other?: (second: number) => Partial<LoadVector>
-  readonly isOtherSuspect?: (second: number) => boolean
+  readonly isOtherSuspect?: (second: number, className?: string) => boolean
+  readonly isPinnedToOther?: boolean
   /** Its state in gossip. */
   readonly state?: (second: number) => string
 }
@@ -46,6 +47,7 @@ async function movesOf(situation: Situation = {}): Promise<number[]> {
     cpu: 0.8,
     loop: 0.8,
     workers: WORKERS.length,
+    classes: [{ name: 'room', workers: WORKERS.length, cpu: 0.04, stateBytes: 100 }],
     ...(isMemoryShort && { memoryBytes: 95_000, memoryBytesMax: 100_000 }),
   })
   const seconds: number[] = []
@@ -54,6 +56,7 @@ async function movesOf(situation: Situation = {}): Promise<number[]> {
     seconds.push(second())
     return Promise.reject(new AriesError('ARIES_E_MOVE_ABORTED', 'the target is silent'))
   }
+  const whyNot = (node: string) => (node === 'n2' ? undefined : 'pinned to n2')
   const gate = new Gate({
     membership: {
       member: () => ({
@@ -61,7 +64,8 @@ async function movesOf(situation: Situation = {}): Promise<number[]> {
         meta: { hostPorts: [1], incarnation: 1 },
       }),
     },
-    doubtOf: () => (isOtherSuspect?.(second()) ? 'it may be sick' : undefined),
+    doubtOf: (_: string, className?: string) =>
+      isOtherSuspect?.(second(), className) ? 'it may be sick' : undefined,
     onlyWarns: () => false,
     clock,
   } as never)
@@ -73,7 +77,10 @@ async function movesOf(situation: Situation = {}): Promise<number[]> {
       gate,
       mover: { move, movingWorkers: () => [], isMoving: () => false },
       hosts: { workers: { all: () => WORKERS, sample: () => WORKERS } },
-      affinities: { refresh: () => undefined, of: () => undefined },
+      affinities: {
+        refresh: () => undefined,
+        of: () => (situation.isPinnedToOther ? { whyNot } : undefined),
+      },
       world: { clock, random: seededRandom(1) },
     } as never,
     {
@@ -113,6 +120,12 @@ for (const [when, situation] of Object.entries({
     t.not((await movesOf({ ...situation, isMemoryShort: true })).length, 0)
   })
 }
+
+t.test('doubt holds back neither another class, nor a worker that must leave', async (t) => {
+  const isOtherSuspect = (_: number, className = 'report'): boolean => className === 'report'
+  t.not((await movesOf({ isOtherSuspect })).length, 0)
+  t.not((await movesOf({ isOtherSuspect: () => true, isPinnedToOther: true })).length, 0)
+})
 
 t.test('a suspect node gets workers only when the suspicion has ended', async (t) => {
   const [first] = await movesOf({ isOtherSuspect: (second) => second < 20 })

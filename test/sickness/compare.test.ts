@@ -86,7 +86,7 @@ t.test(
   'workers are slow long before they are late, but not by a few keys or a burst',
   async (t) => {
     const slownessOf = (own: Parameters<typeof windowOf>[0], peersMs = 5) =>
-      compareNode(windowOf(own), () => [windowOf(() => peersMs).figures], HOW)?.slowness
+      compareNode(windowOf(own), () => [windowOf(() => peersMs).figures], HOW)?.slowness?.words
     t.equal(
       slownessOf(() => 60),
       'commits take 60 ms, against 5 ms on the other nodes',
@@ -118,11 +118,17 @@ t.test('workers that have failed on one node are no evidence against the next', 
   const work = new NodeWork()
   let [id, nowMs] = [0.5, 0]
   /** Of 45 workers, the first 15 fail, and are on that node. */
-  const levelAt = (node: string) => {
+  const levelAt = (node: string, badMs = FAILS) => {
     for (let round = 0; round < 4; round++) {
       for (let unit = 0; unit < 45; unit++) {
-        const result = unit < 15 ? 'failed' : 'done'
-        const outcome = { id: id++, kind: 'requests', unit, ms: 2, result } as const
+        const result = unit < 15 && badMs === FAILS ? 'failed' : 'done'
+        const outcome = {
+          id: id++,
+          kind: 'requests',
+          unit,
+          ms: unit < 15 && badMs < FAILS ? badMs : 2,
+          result,
+        } as const
         work.add(unit < 15 ? node : `n${2 + (unit % 2)}`, outcome)
       }
       nowMs += 3_000
@@ -130,7 +136,8 @@ t.test('workers that have failed on one node are no evidence against the next', 
     }
     return work.findings(() => true).get(node)?.level
   }
-  t.equal(levelAt('n1'), 'clear')
+  levelAt('n3', 600)
+  t.equal(levelAt('n1'), 'clear', 'they were only slow before')
   t.equal(levelAt('n2'), 'well')
 })
 

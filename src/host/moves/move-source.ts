@@ -289,7 +289,9 @@ export class MoveSource {
     // The worker's own count also shows a section that the copy has missed. But the target does not count those of a file.
     const count = this.#isShared ? sent.count : state.sections.size
     const packed = packSessions(sessions.carry())
-    const past = { heapBytes: this.#init.heapBytes, badShare: meter.badShare }
+    // Trouble that began on this node still counts against it in another of its hosts.
+    const isOfNode = this.#init.to.node === this.#init.node && !meter.hasBroughtTrouble
+    const past = { heapBytes: this.#init.heapBytes, badShare: isOfNode ? 0 : meter.badShare }
     return { type: 'fence', seq, version, whole, count, digest: sent.value, sessions: packed, past }
   }
 

@@ -12,7 +12,6 @@ import { hashText } from '../../base/rendezvous.ts'
 import type { Clock } from '../../base/world.ts'
 import type { ClassConfig, Schedule } from '../../config/schema.ts'
 import { BROUGHT_MS } from '../../sickness/brought-trouble.ts'
-import { LATE_MS_MIN } from '../../sickness/figures.ts'
 import { FIRST_TURNS, type Sample } from '../../sickness/sampler.ts'
 import { FROZEN_SECTION } from '../../store/sections.ts'
 import type { EventKind } from '../../wire/trial.ts'
@@ -408,7 +407,9 @@ export class OpenWorker {
     const { sampler } = this.#deps.work
     const [unit, warmMs] = [hashText(this.id.key), this.meter.openedMs + COLD_MS]
     if (startedMs < warmMs) {
-      const kind = `${FIRST_TURNS} of ${this.id.class}`
+      // A node that has just joined has only new workers, which may fail more often than the others.
+      const isNew = this.epoch === 1 && !this.meter.hasWoken
+      const kind = `${FIRST_TURNS} ${isNew ? '' : 'after a sleep or move '}of ${this.id.class}`
       return sampler.begin({ kind, unit, isUntimed: true }, startedMs)
     }
     const sinceMs = Math.min(startedMs, Math.max(mail.arrivedMs, warmMs, this.#thawedMs))
@@ -452,9 +453,10 @@ export class OpenWorker {
     const { isStale } = this.commits
     const failed = isStale ? this.commits.writeError() : (thrown ?? mail.fault?.(value))
     const error = failed === undefined ? undefined : this.instance.failure(failed, mail)
-    turn.sample?.end(this.turnEndedMs, error !== undefined)
-    const isLate = this.turnEndedMs - turn.startedMs > LATE_MS_MIN
-    if (!turn.starts) this.meter.onTurnEnded(error !== undefined || isLate)
+    // A front counts such a status, too, but it does not see the requests of tasks and other workers.
+    const hasFailed = error !== undefined || (mail.statusOf?.(value) ?? 0) >= 500
+    turn.sample?.end(this.turnEndedMs, hasFailed)
+    if (!turn.starts) this.meter.onTurnEnded(hasFailed)
     const { concurrent } = this.running
     if (kind === 'read' || kind === 'event') concurrent.splice(concurrent.indexOf(turn), 1)
     if (kind === 'event') {

@@ -246,8 +246,9 @@ export class WorkerTable {
       { ...state, ...this.#init, id, config },
     )
     this.awake.get(worker.name)?.drop('fenced')
-    const trouble = this.#sleepers.get(worker.name)?.trouble
-    if (trouble) worker.meter.onWoken(trouble)
+    const sleeper = this.#sleepers.get(worker.name)
+    worker.meter.hasWoken = sleeper !== undefined
+    if (sleeper?.trouble) worker.meter.onWoken(sleeper.trouble)
     this.#sleepers.delete(worker.name)
     this.awake.set(worker.name, worker)
     this.active.note(worker.name)

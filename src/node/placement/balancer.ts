@@ -6,6 +6,7 @@ import type { LoadVector } from '../../gossip/types.ts'
 import { machineCost, scaleOf, withDemand } from '../../placement/cost.ts'
 import { USHER } from '../../placement/limits.ts'
 import { isAbove } from '../../placement/memory-limits.ts'
+import { isMisplaced } from '../../placement/plan.ts'
 import { type Batch, demandOf, Rebalancer } from '../../placement/rebalancer.ts'
 import type { Work } from '../../placement/sent-work.ts'
 import type {
@@ -118,7 +119,7 @@ export class Balancer {
       some: (idleMax: number) => {
         const sampled = hosts.workers.sample(idleMax)
         affinities.refresh(sampled)
-        return this.#movables(sampled)
+        return this.#withDoubts(this.#movables(sampled), peers)
       },
     }
     const { hysteresis } = this.#init.limits()
@@ -130,9 +131,9 @@ export class Balancer {
   }
 
   #peersOf(self: Peer, candidates: readonly Candidate[]): Peer[] {
-    const { gate } = this.#deps
+    const { gate, affinities } = this.#deps
     const peers = candidates
-      .map((peer) => ({ peer, ...gate.standingOf(peer.id, true) }))
+      .map((peer) => ({ peer, ...gate.standingOf(peer.id, undefined, true) }))
       // Gossip suspects a starved node now and then. A node that was out of service for another reason returns as a new one.
       .filter(
         ({ peer, grade, why }) =>
@@ -142,10 +143,34 @@ export class Balancer {
     const isShort = !hasRoom(self) || self.memoryBytesAim !== undefined
     const needsDoubtful =
       isShort && !peers.some(({ peer, grade }) => grade === 'good' && hasRoom(peer))
+    // The doubt may be about other classes, and a worker that must not stay here takes a doubtful node, too.
+    const takesSome = ({ id }: Candidate): boolean =>
+      self.load.classes.some(
+        ({ name }) =>
+          gate.standingOf(id, name, true).grade === 'good' ||
+          affinities.of({ class: name, key: '' })?.whyNot?.(self.id) !== undefined,
+      )
     return peers.map(({ peer, grade }) => ({
       ...peer,
-      isAvoided: grade !== 'good' && !(grade === 'doubtful' && needsDoubtful),
+      isAvoided: grade !== 'good' && !(grade === 'doubtful' && (needsDoubtful || takesSome(peer))),
     }))
+  }
+
+  /** Keeps the workers from the peers that are in doubt for their class, unless they must leave. */
+  #withDoubts(workers: Movable[], peers: readonly Peer[]): Movable[] {
+    const { gate } = this.#deps
+    const { node } = this.#init
+    const isGood = ({ id }: Peer): boolean => gate.standingOf(id, undefined, true).grade === 'good'
+    if (peers.every((peer) => peer.isAvoided || isGood(peer))) return workers
+    return workers.map((worker) => {
+      if (isMisplaced(worker, node)) return worker
+      const className = parseWorkerId(worker.id).class
+      const whyNot = (to: string): string | undefined =>
+        to === node
+          ? undefined
+          : (worker.affinity?.whyNot?.(to) ?? gate.standingOf(to, className, true).why)
+      return { ...worker, affinity: { ...worker.affinity, whyNot } }
+    })
   }
 
   /** The load of this node, less the workers that an operator is moving away. */
@@ -194,16 +219,15 @@ export class Balancer {
     const isOptional = why === 'rebalance'
     if (isOptional && (this.#init.onlyUshers() || !(await this.#init.isStoreFit()))) return false
     if (this.#init.isPaused() || world.clock.nowMs() > untilMs) return false
-    const { grade } = gate.standingOf(to, isOptional)
-    return grade === 'good' || (grade === 'doubtful' && !isOptional)
+    return gate.exclusion(to) === undefined
   }
 
   /** The nodes that were not compared, with the reason. */
-  #excluded(compared: readonly CandidateCost[]): CandidateCost[] {
+  #excluded(compared: readonly CandidateCost[], className: string): CandidateCost[] {
     const all = this.#deps.placer.candidates()
     const scale = scaleOf(all.map(({ load }) => load))
     return all.flatMap(({ id, load, loadAgeMs }) => {
-      const { why } = this.#deps.gate.standingOf(id, true)
+      const { why } = this.#deps.gate.standingOf(id, className, true)
       if (why === undefined || compared.some((each) => each.id === id)) return []
       return {
         id,
@@ -218,7 +242,7 @@ export class Balancer {
   /** The mover logs why a move has failed. */
   async #move({ worker, to, costs }: MoveProposal, why: Decision['why']): Promise<Outcome> {
     const { mover, placer, gate, world } = this.#deps
-    const candidates = [...costs, ...this.#excluded(costs)]
+    const candidates = [...costs, ...this.#excluded(costs, parseWorkerId(worker).class)]
     const atMs = world.clock.wallMs()
     const by = this.#init.node
     try {

@@ -27,7 +27,7 @@ interface GateDeps {
   readonly membership: Pick<Membership, 'member'>
   readonly unreportedWorkers: Pick<UnreportedWorkers, 'count'>
   /** See `Checkup.doubtOf`. */
-  readonly doubtOf: (node: string) => string | undefined
+  readonly doubtOf: (node: string, className?: string) => string | undefined
   /** Whether `sickMembers` is `warn`. */
   readonly onlyWarns: () => boolean
   readonly clock: Clock
@@ -41,12 +41,13 @@ export class Gate {
     this.#deps = deps
   }
 
-  /** `isForBalance`: the worker has a node, and may as well stay there. */
-  standingOf(node: string, isForBalance = false): Standing {
+  /** Without `className`, doubt about any class counts. `isForBalance`: the worker has a node, and may as well stay there. */
+  standingOf(node: string, className?: string, isForBalance = false): Standing {
     const closed = this.#whyClosed(node)
     if (closed !== undefined) return { grade: 'closed', why: closed }
     if (this.#isSick(node)) return { grade: 'sick', why: 'sick' }
-    const doubt = isForBalance || !this.#deps.onlyWarns() ? this.#doubtOf(node) : undefined
+    const doubt =
+      isForBalance || !this.#deps.onlyWarns() ? this.#doubtOf(node, className) : undefined
     return doubt === undefined ? GOOD : { grade: 'doubtful', why: `in doubt: ${doubt}` }
   }
 
@@ -86,8 +87,8 @@ export class Gate {
     return (load?.workers ?? 0) + this.#deps.unreportedWorkers.count(node) >= RETURNING_WORKERS_MAX
   }
 
-  #doubtOf(node: string): string | undefined {
+  #doubtOf(node: string, className: string | undefined): string | undefined {
     const isPaused = this.#deps.clock.nowMs() < (this.#failedTargets.get(node)?.untilMs ?? 0)
-    return this.#deps.doubtOf(node) ?? (isPaused ? 'a move to it has failed' : undefined)
+    return this.#deps.doubtOf(node, className) ?? (isPaused ? 'a move to it has failed' : undefined)
   }
 }

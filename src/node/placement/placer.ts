@@ -196,7 +196,7 @@ export class Placer {
     const decision = this.#decide(id, 'failover', refused)
     const standby = this.#standbyOf(id, lastOwner, refused)
     const isGood = (node: string | undefined): boolean =>
-      node !== undefined && this.#deps.gate.standingOf(node).grade === 'good'
+      node !== undefined && this.#deps.gate.standingOf(node, id.class).grade === 'good'
     // The copy saves one load of the state, which does not make up for a doubtful node.
     if (standby === undefined || (!isGood(standby) && isGood(decision.chosen)))
       return this.#countSent(id, decision)
@@ -283,7 +283,7 @@ export class Placer {
         refused,
         excluded: (node) => {
           if (leaving && node === this.#init.node) return 'moves off'
-          const { grade, why } = gate.standingOf(node)
+          const { grade, why } = gate.standingOf(node, id.class)
           return GRADES.indexOf(grade) > GRADES.indexOf(worst) ? why : undefined
         },
         affinity: this.#deps.affinities.of(id),
@@ -295,7 +295,7 @@ export class Placer {
     let choice = chooseUpTo('good')
     for (const grade of lesser) {
       if (choice.chosen !== undefined) break
-      if (candidates.some((node) => gate.standingOf(node.id).grade === grade))
+      if (candidates.some((node) => gate.standingOf(node.id, id.class).grade === grade))
         choice = chooseUpTo(grade)
     }
     return {

@@ -1,5 +1,5 @@
 import type { Clock } from '../../../base/world.ts'
-import { nextBadShare } from '../../../sickness/brought-trouble.ts'
+import { BROUGHT_SHARE, nextBadShare } from '../../../sickness/brought-trouble.ts'
 import { Sampler } from '../../../sickness/sampler.ts'
 import type { WorkerTraffic } from '../../../wire/rpc.ts'
 import { TurnCounts } from '../../authors/turn-counts.ts'
@@ -184,6 +184,8 @@ export class WorkerMeter {
   allocatedBytes = 0
   /** The estimate of its heap that came with its move. It fades as `allocatedBytes` does. */
   broughtBytes = 0
+  /** It has slept in this host. */
+  hasWoken = false
   #badShare = 0
   #hasBroughtTrouble = false
   #heapBefore: number | undefined
@@ -205,12 +207,12 @@ export class WorkerMeter {
     this.#lastMs = this.openedMs
   }
 
-  /** The moving share of its turns that failed or were late. */
+  /** The moving share of its turns that failed. */
   get badShare(): number {
     return this.#badShare
   }
 
-  /** Its turns were bad before it moved here, and have been since. They then say nothing about this node. */
+  /** Most of its turns failed before it moved here, and some have since. They then say nothing about this node. */
   get hasBroughtTrouble(): boolean {
     return this.#hasBroughtTrouble
   }
@@ -225,7 +227,7 @@ export class WorkerMeter {
   onArrived({ heapBytes, badShare }: Past): void {
     this.broughtBytes = heapBytes
     this.#badShare = badShare
-    this.#hasBroughtTrouble = badShare > 0
+    this.#hasBroughtTrouble = badShare > BROUGHT_SHARE
   }
 
   /** The worker has woken, and had this trouble when it fell asleep. */
@@ -234,7 +236,7 @@ export class WorkerMeter {
     this.#hasBroughtTrouble = isBrought
   }
 
-  /** Call it for each turn other than `start`. `isBad`: it failed, or was late. */
+  /** Call it for each turn other than `start`. `isBad`: it failed. */
   onTurnEnded(isBad: boolean): void {
     this.#badShare = nextBadShare(this.#badShare, isBad)
     if (this.#badShare === 0) this.#hasBroughtTrouble = false
