@@ -55,6 +55,8 @@ const SPEEDUP_TIMES = 10
 const FAR_LESS_BUSY = 0.5
 /** A worker is young up to this age. It is short enough for a node that is full from the start. */
 const YOUNG_MS = 8_000
+/** A worker follows its traffic when its node has watched that for so long. */
+const TRAFFIC_LASTS_MS = 15_000
 /** Most moves of a round from one saturated node to another, except to a new one. Each costs CPU that is short. */
 const SATURATED_MOVES_MAX = 3
 /** A worker counts as idle if it does less than this part of the mean work of the node's workers. */
@@ -152,9 +154,8 @@ function followPreferences({ plan, options }: RoundContext, workers: readonly Mo
     const most = mustLeave ? here : here - saving * plan.costHere(worker)
     // Traffic may shift again, while a rule of the class lasts.
     const hasRule = mustLeave || worker.affinity.near || worker.affinity.others
-    const better = plan.peers.filter(
-      (peer) => plan.placeCost(worker, peer) < most && (hasRule || !rests(plan, worker, peer)),
-    )
+    if (!hasRule && worker.ageMs < TRAFFIC_LASTS_MS) continue
+    const better = plan.peers.filter((peer) => plan.placeCost(worker, peer) < most)
     const peer = sample(options.random, better, better.length).find((one) =>
       savesEitherWay(plan, worker, one, saving),
     )

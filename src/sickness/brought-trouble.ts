@@ -6,7 +6,7 @@ const WEIGHT = 1 / 4
 const SHARE_MAX = 0.05
 /** Above this share, a worker takes its trouble along. With less, a class that fails now and then would hide every fault. */
 export const BROUGHT_SHARE = 0.5
-/** After this time, a worker counts on its new node, too.  */
+/** After this time, a worker counts on its new node, too. */
 export const BROUGHT_MS = 600_000
 const WORKERS_MAX = 10_000
 

@@ -329,14 +329,15 @@ t.test('workers that live for seconds go only to a node that has joined', async 
 t.test('a worker that has moved follows a rule at once, and its traffic later', async (t) => {
   const received = (affinity: Affinity): Rounds => {
     const node = new Rounds()
-    node.workers = [{ ...node.workers[0]!, affinity }]
+    node.workers = [{ ...node.workers[0]!, affinity, ageMs: 10_000 }]
     node.rebalancer.coming('counter/0', 'other', 0)
     return node
   }
   const node = received({
     traffic: [{ nodes: ['other'], messagesPerSecond: 99, bytesPerSecond: 0 }],
   })
-  t.strictSame(node.run(EVEN, 55), [])
+  t.strictSame(node.run(EVEN, 10), [])
+  node.workers = node.workers.map((worker) => ({ ...worker, ageMs: 20_000 }))
   t.ok(node.run(EVEN, 15).length > 0)
   t.ok(received({ near: ['other'] }).run(EVEN, 10).length > 0)
 })

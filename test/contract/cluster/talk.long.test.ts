@@ -34,8 +34,7 @@ t.test('a worker moves towards workers that it often calls', async (t) => {
     const peer = (await detail()).traffic?.find((one) => one.with === 'mate/a')
     return peer?.node === 'n2' && peer.messagesPerSecond > 10
   })
-  // A worker that has moved stays for a minute.
-  await until('it lives where its mate does', async () => (await detail()).node === 'n2', 120_000)
+  await until('it lives where its mate does', async () => (await detail()).node === 'n2')
   await until('its decision is told of', async () => {
     const { decision } = await detail()
     return decision?.why === 'rebalance' && decision.by === 'n1'
