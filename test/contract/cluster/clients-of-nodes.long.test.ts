@@ -75,24 +75,22 @@ t.test('a node whose messages are slow gets no new workers, and explain says why
   app.open('slow')
   const reason =
     /^n1 .* in doubt: messages for room take \d+ ms, against \d+ ms on the other nodes$/m
-  await until('a decision names the reason', async () => {
-    const order = app.worker('order')
-    // A large body makes the front ask the nodes, which record their decision.
-    await order.ask((self) => self.add(), { body: 'x'.repeat(20_000) })
-    return reason.test((await command('explain', order.path)).stdout)
-  })
-  for (let i = 0; i < 12; i++) {
-    const order = app.worker('order')
-    await order.add()
-    t.not((await order.info()).node, 'n1')
+  const nodeOfNew = async (name: string): Promise<string> => {
+    const worker = app.worker(name)
+    await worker.add()
+    return (await worker.info()).node
   }
+  await until('a decision names the reason', async () => {
+    const room = app.worker('room')
+    // A large body makes the front ask the nodes, which record their decision.
+    await room.ask((self) => self.add(), { body: 'x'.repeat(20_000) })
+    return reason.test((await command('explain', room.path)).stdout)
+  })
+  for (let i = 0; i < 12; i++) t.not(await nodeOfNew('room'), 'n1')
+  await until('n1 gets workers of another class', async () => (await nodeOfNew('order')) === 'n1')
   t.same(await sicknesses(), {})
   close('slow')
-  await until('n1 gets workers again', async () => {
-    const order = app.worker('order')
-    await order.add()
-    return (await order.info()).node === 'n1'
-  })
+  await until('n1 gets rooms again', async () => (await nodeOfNew('room')) === 'n1')
 })
 
 t.test('a worker with synchronous calls makes no node sick', async (t) => {
