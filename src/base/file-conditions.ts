@@ -8,6 +8,8 @@ export interface FileVersion {
   /** A strong ETag: other bytes have another one. */
   readonly etag: string
   readonly modifiedMs: number
+  /** The file may have replaced one with a later time, as in a rollback. So only the same time shows the same file. */
+  readonly mayGoBack?: boolean
   readonly bytes: number
 }
 
@@ -54,7 +56,10 @@ function isPreconditionMet(header: HeaderReader, { etag, modifiedMs }: FileVersi
   return Number.isNaN(atMs) || wholeSeconds(modifiedMs) <= atMs
 }
 
-function isNotModified(header: HeaderReader, { etag, modifiedMs }: FileVersion): boolean {
+function isNotModified(
+  header: HeaderReader,
+  { etag, modifiedMs, mayGoBack }: FileVersion,
+): boolean {
   const ifNoneMatch = header('if-none-match')
   if (ifNoneMatch !== undefined) {
     if (ifNoneMatch === etag) return true
@@ -65,7 +70,9 @@ function isNotModified(header: HeaderReader, { etag, modifiedMs }: FileVersion):
     )
   }
   const since = header('if-modified-since')
-  return since !== undefined && wholeSeconds(modifiedMs) <= Date.parse(since)
+  if (since === undefined) return false
+  const laterMs = Date.parse(since) - wholeSeconds(modifiedMs)
+  return mayGoBack ? laterMs === 0 : laterMs >= 0
 }
 
 /** Whether the client has the beginning of this version (RFC 9110 §13.1.5). */

@@ -3,13 +3,28 @@
  * other code asks for the edition: it reads the settings.
  */
 import type { Lifecycle } from './schema/classes.ts'
+import type { PushSettings } from './schema/push.ts'
 
-interface EditionDefaults {
+interface EditionDefaults extends Omit<PushSettings, 'linkedFolders'> {
   readonly finishTimeoutMs: number | undefined
   readonly lifecycle: Lifecycle
 }
 
 export const EDITIONS: Readonly<Record<number, EditionDefaults>> = {
-  1: { finishTimeoutMs: undefined, lifecycle: 'embedded' },
-  2: { finishTimeoutMs: 300_000, lifecycle: 'start-first' },
+  1: {
+    finishTimeoutMs: undefined,
+    lifecycle: 'embedded',
+    workingDirectory: 'member',
+    nodeEnv: undefined,
+    keepAssetsMs: 0,
+    missingFiles: 'warn',
+  },
+  2: {
+    finishTimeoutMs: 300_000,
+    lifecycle: 'start-first',
+    workingDirectory: 'release',
+    nodeEnv: 'production',
+    keepAssetsMs: 86_400_000,
+    missingFiles: 'ask',
+  },
 }

@@ -5,6 +5,7 @@ import { resolve } from 'node:path'
 import { follow, ENVIRONMENT_FILE as NAME, valuesIn } from '../base/environment-file.ts'
 import { reasonOf } from '../base/files.ts'
 import { cleanValue, decodeText } from '../base/text.ts'
+import type { CodeStart } from './schema/push.ts'
 import type { Environment } from './text/interpolate.ts'
 
 /** Passes the `Origins` on to the later processes of a member. Only the first one can tell them, before the file changes. */
@@ -13,6 +14,9 @@ const ORIGINS = 'ARIES_ENVIRONMENT_ORIGINS'
 /** Variables that Aries and its driver for PostgreSQL read by name. The cluster key stays as it is. */
 const OWN =
   /^(?:ARIES_(?:ADMIN|CONFIG|ENVIRONMENT_FILE|LOG|RESTART_CODE|SOCKETS|WARM_UP)|CLOUDFLARE_ENV|NODE_ENV|PG[A-Z]+)$/
+
+/** Files that Node and the store open by a variable. A process with another working directory must find the same files. */
+const PATHS = [NAME, 'NODE_COMPILE_CACHE', 'NODE_EXTRA_CA_CERTS', 'PGPASSFILE', 'TMPDIR']
 
 /** Removes what a file from Windows has left in these variables, also for the processes that this one starts. */
 export function cleanOwnVariables(): void {
@@ -86,11 +90,15 @@ function exportedNow(): { values: Record<string, string>; origins: Origins } | u
 }
 
 /** The variables of a new process that runs the code of users: as a new start of the service would set them. */
-export function environmentForCode(): NodeJS.ProcessEnv {
+export function environmentForCode({ cwd, nodeEnv }: CodeStart = {}): NodeJS.ProcessEnv {
   const { [ORIGINS]: _, ...env } = process.env
   const now = exportedNow()
   for (const name of now?.origins.exported ?? []) if (name !== NAME) delete env[name]
-  return { ...env, ...now?.values }
+  Object.assign(env, now?.values)
+  if (nodeEnv !== undefined) env['NODE_ENV'] ||= nodeEnv
+  if (cwd === undefined) return env
+  for (const name of PATHS) if (env[name]) env[name] = resolve(env[name])
+  return { ...env, PWD: cwd }
 }
 
 /**

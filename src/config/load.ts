@@ -24,6 +24,7 @@ import { checkSchedules, schedulesByClass, schedulesIn } from './schedules.ts'
 import { resolveClasses } from './schema/classes.ts'
 import { listenerSchema } from './schema/listeners.ts'
 import { mapSchema } from './schema/map.ts'
+import { pushSettingsOf } from './schema/push.ts'
 import { type Config, type ConfigFile, configSchema, type Listener } from './schema.ts'
 import { isAbsent, refuseStandalonePorts, standaloneMap } from './standalone.ts'
 import { resolveStore, sqliteFile, storeProblem } from './store.ts'
@@ -173,6 +174,7 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
   return {
     ...settings,
     finishTimeoutMs,
+    push: pushSettingsOf(parsed.push, defaults),
     ...keys,
     file: configFile,
     fingerprint: document.fingerprint,

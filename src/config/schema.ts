@@ -25,6 +25,7 @@ import {
   poolSchema,
   releasesSchema,
 } from './schema/members.ts'
+import { type CodeStart, type PushedFiles, type PushSettings, pushSchema } from './schema/push.ts'
 import { routeSchema } from './schema/routes.ts'
 import { schedulesSchema } from './schema/schedules.ts'
 import { type BackendSettings, backendsSchema } from './schema/upstreams.ts'
@@ -129,6 +130,7 @@ export const configSchema = z
     calls: callsSchema,
     move: moveSchema,
     deploy: deploySchema,
+    push: pushSchema,
     releases: releasesSchema.optional(),
     placement: placementSchema,
     jobs: jobsSchema,
@@ -200,7 +202,11 @@ export type ModuleName = string
 
 /** A validated configuration as the processes use it. All paths are absolute. */
 export interface Config
-  extends Omit<ConfigFile, 'map' | 'classes' | 'key' | 'keyFile' | 'routes' | 'listeners'> {
+  extends Omit<
+    ConfigFile,
+    'map' | 'classes' | 'key' | 'keyFile' | 'routes' | 'listeners' | 'push'
+  > {
+  readonly push: PushSettings
   routes: Route[]
   listeners: Listener[]
   /** The files of users that `routes` contain. */
@@ -214,6 +220,10 @@ export interface Config
   readonly release?: string
   /** The release that has its modules: an earlier one, if only the configuration has changed since. */
   readonly codeRelease?: string
+  /** With `release`. It belongs to `codeRelease`. */
+  readonly codeStart?: CodeStart
+  /** With `release`. */
+  readonly pushedFiles?: PushedFiles
   /** With `release`: the machine's own configuration and cluster file. */
   readonly machineFiles?: readonly string[]
   /** `store` is that of the machine's own configuration, and not that of the release. */

@@ -506,6 +506,7 @@ export class Front {
       upstreamTls: upstreams,
       front: config.front,
       accessLog: config.accessLog,
+      pushedFiles: config.pushedFiles,
       bodyLimits: {
         task:
           config.pool.bodyBytesMax === undefined

@@ -50,7 +50,7 @@ export interface NodeCode {
   /** The release of the accepted generation. Undefined: its code was not pushed. */
   readonly release: string | undefined
   /** The classes and tasks of that generation. */
-  readonly modules: Pick<Config, 'classes' | 'tasks'> | undefined
+  readonly modules: Pick<Config, 'classes' | 'tasks' | 'codeStart'> | undefined
   /** The releases of all its hosts and pools. */
   readonly inUse: readonly string[]
   readonly isDeploying: boolean

@@ -15,6 +15,26 @@ const CHANGES: Readonly<Record<Setting, { readonly place: string; readonly notic
     noticed:
       'The new copy of [an application of `workerFromNode`](../guides/applications.md) loads while the old copy serves. In a process of its own, the old copy then gets SIGTERM, and `process.exit` ends the process. An application that reads what its predecessor saves needs `lifecycle: stop-first`.',
   },
+  workingDirectory: {
+    place: 'push',
+    noticed:
+      'Pushed tasks and workers [work in their release](releases.md#how-pushed-code-runs), so they find `views/` and `public/`. A release is read-only: list the folders that the code writes to in `push.linkedFolders`.',
+  },
+  nodeEnv: {
+    place: 'push',
+    noticed:
+      'Pushed code has this `NODE_ENV` unless the machine sets it. Express then caches its templates, and shows clients no stack.',
+  },
+  keepAssetsMs: {
+    place: 'push',
+    noticed:
+      'A deleted file with a hash in its name [is still served](releases.md#scripts-of-open-pages) for this time after the push.',
+  },
+  missingFiles: {
+    place: 'push',
+    noticed:
+      'A push asks before it takes the files of a busy route away. Without a terminal, it then needs `--yes`.',
+  },
 }
 
 function defaultText(edition: number, setting: Setting): string {

@@ -1,13 +1,15 @@
 import type { Stats } from 'node:fs'
 import { access, constants, realpath, stat } from 'node:fs/promises'
-import { join, sep } from 'node:path'
+import { dirname, join, sep } from 'node:path'
 import { inFolder, isCongested } from '../../base/file-calls.ts'
 import { limitError } from '../../base/limits.ts'
 import { DEV } from '../../config/running.ts'
 import type { FilesConfig } from '../../config/schema/files.ts'
+import type { PushedFiles } from '../../config/schema/push.ts'
 import { cachedNowMs } from '../../net/time.ts'
 import { CODINGS, type Coding } from '../../route/codings.ts'
 import { PrecompressedCheck } from './compressed-copies.ts'
+import { hasHash, isHashedAsset, sameFolderOfOthers } from './hashed-assets.ts'
 
 /** How long found and read files are cached. In development not at all, so that authors see their changes. */
 export const CACHE_MS = process.env[DEV] === '1' ? 0 : 1_000
@@ -35,8 +37,11 @@ interface FoundFolder {
 interface ListedFolder {
   readonly kind: 'listed'
   readonly path: string
-  readonly root: string
+  readonly roots: Roots
 }
+
+/** The real paths of the served folder, and of the linked folders of a release that lie in it. */
+export type Roots = readonly [served: string, ...linked: string[]]
 
 export type Found = FoundFile | FoundFolder | ListedFolder | undefined
 
@@ -45,10 +50,12 @@ type FinderConfig = Pick<FilesConfig, 'files' | 'index' | 'extensions' | 'browse
 /** Finds the files of one folder. Never leaves it, not even through links. */
 export class FileFinder {
   readonly #config: FinderConfig
+  readonly #pushed: PushedFiles | undefined
   readonly #copies = new PrecompressedCheck()
   readonly #cache = new Map<string, { readonly untilMs: number; found: Found | Promise<Found> }>()
 
-  constructor(config: FinderConfig) {
+  constructor(config: FinderConfig, pushed?: PushedFiles) {
+    this.#pushed = pushed
     this.#config = config
   }
 
@@ -82,42 +89,65 @@ export class FileFinder {
     this.#cache.clear()
   }
 
+  /** Whether the file is part of a pushed release. Its time is then that of its arrival on this machine. */
+  isPushed(path: string): boolean {
+    return this.#pushed !== undefined && isBelow(path, dirname(this.#pushed.root))
+  }
+
   async #find(path: string): Promise<Found> {
     const name = nameOf(path)
     if (name === undefined) return undefined
+    const own = await this.#findOwn(name).catch(() => undefined)
+    return own ?? this.#findInOtherRelease(name).catch(() => undefined)
+  }
+
+  async #findOwn(name: string): Promise<Found> {
     const { files, index, extensions = [], browse } = this.#config
-    try {
-      // The folder may be a link that a deploy replaces.
-      const root = await realpath(files)
-      if (name.endsWith('/')) {
-        const found = await this.#lookUp(root, join(name, index))
-        if (found?.kind === 'file') return found
-        const folder = browse ? await this.#lookUp(root, name) : undefined
-        return folder?.kind === 'folder' ? { kind: 'listed', path: folder.path, root } : undefined
-      }
-      const found = await this.#lookUp(root, name)
+    // The folder may be a link that a deploy replaces.
+    const root = await realpath(files)
+    const links = this.#pushed?.links.filter((link) => isBelow(link, root)) ?? []
+    const linked = await Promise.all(links.map((link) => realpath(link).catch(() => root)))
+    const roots: Roots = [root, ...linked]
+    if (name.endsWith('/')) {
+      const found = await this.#lookUp(roots, join(name, index))
       if (found?.kind === 'file') return found
-      // A page comes before the folder: sites have `blog.html` beside `blog/`, with a page for each post.
-      for (const extension of extensions) {
-        const page = await this.#lookUp(root, `${name}.${extension}`)
-        if (page?.kind === 'file') return page
-      }
-      return found
-    } catch {
-      return undefined
+      const folder = browse ? await this.#lookUp(roots, name) : undefined
+      return folder?.kind === 'folder' ? { kind: 'listed', path: folder.path, roots } : undefined
     }
+    const found = await this.#lookUp(roots, name)
+    if (found?.kind === 'file') return found
+    // A page comes before the folder: sites have `blog.html` beside `blog/`, with a page for each post.
+    for (const extension of extensions) {
+      const page = await this.#lookUp(roots, `${name}.${extension}`)
+      if (page?.kind === 'file') return page
+    }
+    return found
+  }
+
+  async #findInOtherRelease(name: string): Promise<FoundFile | undefined> {
+    const { files } = this.#config
+    const pushed = this.#pushed
+    if (!pushed?.keepAssetsMs || !isWithin(files, [pushed.root])) return undefined
+    if (hasHash(join(files, name)) === 'no') return undefined
+    for (const folder of await sameFolderOfOthers(files, pushed)) {
+      const root = await realpath(folder).catch(() => undefined)
+      const found = root === undefined ? undefined : await this.#lookUp([root], name)
+      if (found?.kind === 'file' && this.isPushed(found.path) && (await isHashedAsset(found.path)))
+        return found
+    }
+    return undefined
   }
 
   /** The file or folder with this name; undefined if there is none that may be served. */
-  async #lookUp(root: string, name: string): Promise<FoundFile | FoundFolder | undefined> {
+  async #lookUp(roots: Roots, name: string): Promise<FoundFile | FoundFolder | undefined> {
     try {
-      const real = await realpath(join(root, name))
-      if (real !== root && !isBelow(real, root)) return undefined
+      const real = await realpath(join(roots[0], name))
+      if (!isWithin(real, roots)) return undefined
       const found = await stat(real)
       if (found.isDirectory()) return { kind: 'folder', path: real }
       if (!found.isFile()) return undefined
       await access(real, constants.R_OK)
-      return { kind: 'file', path: real, compressed: await this.#compressedOf(real, found, root) }
+      return { kind: 'file', path: real, compressed: await this.#compressedOf(real, found, roots) }
     } catch {
       return undefined
     }
@@ -125,17 +155,18 @@ export class FileFinder {
 
   async #compressedOf(
     path: string,
-    original: Stats,
-    root: string,
+    stats: Stats,
+    roots: Roots,
   ): Promise<ReadonlyMap<Coding, string>> {
     const found = new Map<Coding, string>()
+    const original = { path, stats, isPushed: this.isPushed(path) }
     await Promise.all(
       CODINGS.map(async (coding) => {
         try {
           const real = await realpath(path + ENDINGS[coding])
-          if (!isBelow(real, root)) return
+          if (!isWithin(real, roots)) return
           await access(real, constants.R_OK)
-          if (await this.#copies.isCurrent(path, original, real, coding)) found.set(coding, real)
+          if (await this.#copies.isCurrent(original, real, coding)) found.set(coding, real)
         } catch {
           // There is no such file, or this user cannot read it.
         }
@@ -163,6 +194,10 @@ function decodeSegment(segment: string): string {
   const text = decodeURIComponent(segment)
   if (/[/\\\0]/.test(text)) throw new Error('the path segment is not a valid file name')
   return text
+}
+
+export function isWithin(path: string, folders: readonly string[]): boolean {
+  return folders.some((folder) => path === folder || isBelow(path, folder))
 }
 
 export function isBelow(path: string, folder: string): boolean {

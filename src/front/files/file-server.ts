@@ -8,6 +8,7 @@ import { FileContents } from '../../base/file-contents.ts'
 import { limitError } from '../../base/limits.ts'
 import { isLocal } from '../../base/local-disks.ts'
 import type { FilesConfig } from '../../config/schema/files.ts'
+import type { PushedFiles } from '../../config/schema/push.ts'
 import { acceptedCodings, type Coding } from '../../route/codings.ts'
 import { HEADER } from '../../wire/headers.ts'
 import { fieldLines } from '../plan/field-lines.ts'
@@ -33,9 +34,9 @@ export class FileServer implements ServedFolder {
   readonly #listings = new FolderListings()
   readonly #mime: typeof Mime
 
-  constructor(config: FilesConfig) {
+  constructor(config: FilesConfig, pushed: PushedFiles | undefined) {
     this.#config = config
-    this.#finder = new FileFinder(config)
+    this.#finder = new FileFinder(config, pushed)
     // Load the table of types only when a route uses it.
     this.#mime = (require('mime') as { default: typeof Mime }).default
   }
@@ -81,7 +82,7 @@ export class FileServer implements ServedFolder {
     }
     if (found?.kind === 'listed') {
       const entries = await this.#listings
-        .list(found.path, found.root, this.#config.files)
+        .list(found.path, found.roots, this.#config.files)
         .catch(() => undefined)
       return entries === undefined
         ? refusal(request, 'ARIES_E_NO_FILE', NO_FILE)
@@ -140,16 +141,19 @@ export class FileServer implements ServedFolder {
     const mayStayOpen = content.stat !== undefined && (await isLocal(real, content.stat.dev))
     const found = this.#headersOf(path)
     const hasType = found.has('content-type')
-    return new ServedFile(content, {
-      found: [...found],
-      content: [
-        ...(hasType ? [] : [['Content-Type', this.#typeOf(path)] as const]),
-        ...(coding === undefined ? [] : [['Content-Encoding', coding] as const]),
-      ],
-      vary: compressed.size > 0 ? [['Vary', 'Accept-Encoding']] : [],
-      mayStayOpen,
-      folder,
-    })
+    return new ServedFile(
+      { ...content, mayGoBack: this.#finder.isPushed(path) },
+      {
+        found: [...found],
+        content: [
+          ...(hasType ? [] : [['Content-Type', this.#typeOf(path)] as const]),
+          ...(coding === undefined ? [] : [['Content-Encoding', coding] as const]),
+        ],
+        vary: compressed.size > 0 ? [['Vary', 'Accept-Encoding']] : [],
+        mayStayOpen,
+        folder,
+      },
+    )
   }
 
   /** `fileHeaders` for a file. */

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { html } from '../../admin/html.ts'
 import { bytes } from '../../admin/text.ts'
 import { inFolder } from '../../base/file-calls.ts'
-import { CACHE_MS, isBelow } from './file-finder.ts'
+import { CACHE_MS, isWithin, type Roots } from './file-finder.ts'
 
 /** Further files of a folder are not listed. */
 const ENTRIES_MAX = 10_000
@@ -26,22 +26,22 @@ export class FolderListings {
     { readonly untilMs: number; readonly entries: Promise<readonly Entry[]> }
   >()
 
-  /** `folder`, `root`: real paths. `served`: the folder of the route. Rejects if this user cannot read the folder. */
-  list(folder: string, root: string, served: string): Promise<readonly Entry[]> {
+  /** `folder`: a real path. `served`: the folder of the route. Rejects if this user cannot read the folder. */
+  list(folder: string, roots: Roots, served: string): Promise<readonly Entry[]> {
     const nowMs = performance.now()
     const cached = this.#cache.get(folder)
     if (cached !== undefined && cached.untilMs > nowMs) return cached.entries
-    const entries = entriesOf(folder, root, served)
+    const entries = entriesOf(folder, roots, served)
     if (this.#cache.size >= CACHED_MAX) this.#cache.clear()
     this.#cache.set(folder, { untilMs: nowMs + CACHE_MS, entries })
     return entries
   }
 }
 
-async function entriesOf(folder: string, root: string, served: string): Promise<readonly Entry[]> {
+async function entriesOf(folder: string, roots: Roots, served: string): Promise<readonly Entry[]> {
   const entries: Entry[] = []
   for await (const found of await inFolder(served, () => opendir(folder))) {
-    const entry = await inFolder(served, () => entryOf(found, folder, root))
+    const entry = await inFolder(served, () => entryOf(found, folder, roots))
     if (entry !== undefined) entries.push(entry)
     if (entries.length === ENTRIES_MAX) break
   }
@@ -52,13 +52,13 @@ async function entriesOf(folder: string, root: string, served: string): Promise<
 }
 
 /** Undefined if clients cannot request the file. */
-async function entryOf(found: Dirent, folder: string, root: string): Promise<Entry | undefined> {
+async function entryOf(found: Dirent, folder: string, roots: Roots): Promise<Entry | undefined> {
   const { name } = found
   // Names with a backslash are not served either.
   if (name.startsWith('.') || name.includes('\\')) return undefined
   try {
     const path = join(folder, name)
-    if (found.isSymbolicLink() && !isBelow(await realpath(path), root)) return undefined
+    if (found.isSymbolicLink() && !isWithin(await realpath(path), roots)) return undefined
     const state = await stat(path)
     const common = { name, mtime: state.mtime.toUTCString() }
     if (state.isDirectory()) return { ...common, type: 'directory' }

@@ -1,9 +1,9 @@
-import { access, constants, readdir, realpath, stat } from 'node:fs/promises'
+import { access, constants, opendir, readdir, realpath, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { EncodingError, readText } from '../../base/text.ts'
 import { pathHint } from '../../config/paths.ts'
 import { routeLabel } from '../../config/routes.ts'
-import type { Config } from '../../config/schema.ts'
+import type { Config, Route } from '../../config/schema.ts'
 import { isBelow } from './file-finder.ts'
 
 type Kind = 'file' | 'page' | 'folder'
@@ -13,7 +13,7 @@ type Kind = 'file' | 'page' | 'folder'
  * It looks at one path at a time, and calls `onPath` before.
  */
 export async function missingFiles(
-  { routes, file: source }: Pick<Config, 'routes' | 'file'>,
+  { routes, file: source, pushedFiles }: Pick<Config, 'routes' | 'file' | 'pushedFiles'>,
   onPath: (path: string) => void = () => {},
 ): Promise<string[]> {
   const known = new Map<string, string | undefined>()
@@ -33,17 +33,38 @@ export async function missingFiles(
       faults.push(await faultOf(join(route.files, route.fallback), 'file'))
     }
     if ('tryFiles' in route && route.tryFiles)
-      faults.push((await faultOf(route.tryFiles, 'folder')) ?? (await linkFault(route.tryFiles)))
-    if (
-      'files' in route &&
-      route.rewrite === `/${encodeURIComponent(route.index)}` &&
-      folder === undefined
-    ) {
+      faults.push(
+        (await faultOf(route.tryFiles, 'folder')) ??
+          (await linkFault(route.tryFiles, pushedFiles?.links)),
+      )
+    if ('files' in route && isForOneFile(route) && folder === undefined) {
       faults.push(await faultOf(join(route.files, route.index), 'file'))
     }
     lines.push(...faults.flatMap((each) => (each ? [`${routeLabel(route, i)}: ${each}`] : [])))
   }
   return lines
+}
+
+/** Whether the folder of the route is missing or empty, or lacks the one file that the route needs. */
+export async function lacksFiles(route: Route, links: readonly string[] = []): Promise<boolean> {
+  const folder = 'files' in route ? route.files : 'tryFiles' in route && route.tryFiles
+  if (!folder) return false
+  const needed = 'files' in route && (isForOneFile(route) ? route.index : route.fallback)
+  try {
+    if (needed) return !(await stat(join(folder, needed))).isFile()
+    // The release makes its linked folders by itself.
+    for await (const entry of await opendir(folder)) {
+      if (!entry.name.startsWith('.') && !links.includes(join(folder, entry.name))) return false
+    }
+  } catch {
+    // The folder or the file is missing.
+  }
+  return true
+}
+
+/** A route with `file`. */
+function isForOneFile({ rewrite, index }: Extract<Route, { files: string }>): boolean {
+  return rewrite === `/${encodeURIComponent(index)}`
 }
 
 async function pathFault(path: string, kind: Kind, source: string): Promise<string | undefined> {
@@ -63,12 +84,16 @@ async function pathFault(path: string, kind: Kind, source: string): Promise<stri
 }
 
 /** Looks only at the top of the folder, where frameworks link their uploads, because the tree may be huge. */
-async function linkFault(folder: string): Promise<string | undefined> {
+async function linkFault(
+  folder: string,
+  linked: readonly string[] = [],
+): Promise<string | undefined> {
   try {
     const root = await realpath(folder)
     for (const entry of await readdir(root, { withFileTypes: true })) {
       if (!entry.isSymbolicLink() || entry.name.startsWith('.')) continue
       const link = join(folder, entry.name)
+      if (linked.includes(link)) continue
       const target = await realpath(link).catch(() => root)
       if (!isBelow(`${target}/`, root))
         return `the link ${link} leads out of the folder, so \`tryFiles\` ignores it; serve its target with a route of its own`

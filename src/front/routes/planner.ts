@@ -4,6 +4,7 @@ import { limitError } from '../../base/limits.ts'
 import { MEMORY_FOR, memoryShort } from '../../base/memory-budget.ts'
 import { METHODS } from '../../base/node-http.ts'
 import { positionOf } from '../../config/routes.ts'
+import type { PushedFiles } from '../../config/schema/push.ts'
 import type { ConfigFile } from '../../config/schema.ts'
 import { isRegexPath } from '../../config/text/key-parts.ts'
 import { fillTemplate, REST } from '../../config/text/path-pattern.ts'
@@ -68,6 +69,7 @@ export interface PlannerInit {
   readonly front: ConfigFile['front']
   /** Request headers that describe client certificates. */
   readonly subjectHeaders: readonly string[]
+  readonly pushedFiles: PushedFiles | undefined
 }
 
 type Check = NonNullable<Step['authorize']>
@@ -147,7 +149,7 @@ export class RoutePlanner implements Planner {
 
   #compileRoute(
     route: CompiledRoute,
-    { token, bodyLimits, front }: PlannerInit,
+    { token, bodyLimits, front, pushedFiles }: PlannerInit,
     urls: UrlTable,
   ): PlannedRoute {
     const meter = this.#deps.meters.route(route.name)
@@ -162,9 +164,14 @@ export class RoutePlanner implements Planner {
         case 'worker':
           return this.#toWorker(route, steps)
         case 'upstreams':
-          return this.#tryFiles(route, steps, this.#toUpstreams(route, steps, list, urls))
+          return this.#tryFiles(
+            route,
+            steps,
+            pushedFiles,
+            this.#toUpstreams(route, steps, list, urls),
+          )
         case 'files':
-          return this.#toFiles(route, steps)
+          return this.#toFiles(route, steps, pushedFiles)
         case 'redirect':
           return this.#redirect(route, steps)
         case 'respond':
@@ -472,10 +479,11 @@ export class RoutePlanner implements Planner {
   #tryFiles(
     { tryFiles, rewrite }: RouteOf<'upstreams'>,
     steps: RouteSteps,
+    pushed: PushedFiles | undefined,
     otherwise: Serve,
   ): Serve {
     if (tryFiles === undefined) return otherwise
-    const files = new FileServer({ files: tryFiles, index: 'index.html' })
+    const files = new FileServer({ files: tryFiles, index: 'index.html' }, pushed)
     const picker = new OnlyPicker(filesTarget(files), this.#deps.stats)
     return (head, match, answerHeaders) => {
       const { method, upgrade, target } = head
@@ -491,9 +499,9 @@ export class RoutePlanner implements Planner {
     }
   }
 
-  #toFiles(route: RouteOf<'files'>, steps: RouteSteps): Serve {
+  #toFiles(route: RouteOf<'files'>, steps: RouteSteps, pushed: PushedFiles | undefined): Serve {
     const { rewrite } = route
-    const picker = new OnlyPicker(filesTarget(new FileServer(route)), this.#deps.stats)
+    const picker = new OnlyPicker(filesTarget(new FileServer(route, pushed)), this.#deps.stats)
     return (head, { taken, route: matched }, answerHeaders = NO_HEADERS) => {
       const { path, target } = head
       if (rewrite !== undefined || isRegexPath(matched.path)) {

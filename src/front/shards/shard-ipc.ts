@@ -3,7 +3,7 @@
 import type { ErrorBody } from '../../base/errors.ts'
 import type { MemberCredentials } from '../../base/keys.ts'
 import type { LimitCount } from '../../base/limits.ts'
-import type { ConfigFile, Route } from '../../config/schema.ts'
+import type { Config, ConfigFile, Route } from '../../config/schema.ts'
 import type { Outcome } from '../../sickness/sampler.ts'
 import type { Challenge } from '../acme/challenge.ts'
 import type { NodeView } from '../balance/board.ts'
@@ -30,6 +30,7 @@ export interface ShardConfig {
   readonly accessLog: ConfigFile['accessLog']
   /** Largest bodies that pools and hosts accept. */
   readonly bodyLimits: BodyLimits
+  readonly pushedFiles?: Config['pushedFiles']
   /** `host.messageBytesMax`: largest WebSocket message. */
   readonly messageBytesMax: number
   readonly balance: ConfigFile['balance']

@@ -500,9 +500,9 @@ function ownersLimits({ front }: ShardConfig): OwnersInit {
 }
 
 function routesOf(config: ShardConfig, table: RouteTable, token: string): PlannerInit {
-  const { bodyLimits, front, listeners } = config
+  const { bodyLimits, front, listeners, pushedFiles } = config
   const subjectHeaders = listeners.flatMap(({ tls }) => identityHeaders(tls?.clientAuth))
-  return { table, token, bodyLimits, front, subjectHeaders }
+  return { table, token, bodyLimits, front, subjectHeaders, pushedFiles }
 }
 
 function sessionsLimits({ front }: ShardConfig): SessionsLimits {

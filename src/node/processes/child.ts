@@ -11,6 +11,7 @@ import { type Arguments, type MethodName, Port, type Result } from '../../base/p
 import { sleep, type World } from '../../base/world.ts'
 import { environmentForCode } from '../../config/environment.ts'
 import { DEV } from '../../config/running.ts'
+import type { CodeStart } from '../../config/schema/push.ts'
 import type { ChildMethods } from '../../host/control/child-ipc.ts'
 import type { ResponseQuery } from '../../wire/rpc.ts'
 import type { StartDeps } from './code-images.ts'
@@ -28,6 +29,7 @@ export interface ChildInit {
   readonly role: 'pool' | 'host' | 'keeper'
   readonly entry: URL
   readonly execArgv?: readonly string[]
+  readonly codeStart?: CodeStart | undefined
   /** In its own session, so that a signal to the node's process group does not reach it. */
   readonly detached?: boolean
   /** Descriptors that the process inherits from `IMAGE_FILE` on. */
@@ -179,14 +181,15 @@ export class Child<Methods> {
   }
 
   #fork(): ChildProcess {
-    const { files = [] } = this.#init
+    const { files = [], codeStart } = this.#init
     const args = files[0] === undefined ? [] : [String(IMAGE_FILE)]
     // With it, libraries of authors would tell systemd that the node is ready or stops.
-    const { NOTIFY_SOCKET: _, ...env } = environmentForCode()
+    const { NOTIFY_SOCKET: _, ...env } = environmentForCode(codeStart)
     const own = ownFilesForChild(IMAGE_FILE + files.length)
     const inherited = [...files, own.file].map((file) => file ?? 'ignore')
     const devFlags = process.env[DEV] === '1' ? DEV_V8_FLAGS : []
     return fork(fileURLToPath(this.#init.entry), args, {
+      cwd: codeStart?.cwd,
       execPath: runningNode(),
       serialization: 'advanced',
       env: { ...env, ...this.#environment?.(), ...own.env },
@@ -252,7 +255,7 @@ export abstract class ServerProcess<Methods extends ChildMethods> extends Child<
   #isCutOff = false
 
   constructor(deps: StartDeps, generation: number, init: ChildInit) {
-    super(deps, init)
+    super(deps, { ...init, codeStart: deps.images.releases.codeOf(generation)?.codeStart })
     this.#deps = deps
     this.generation = generation
   }

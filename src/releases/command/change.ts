@@ -5,7 +5,7 @@ import { buffer } from 'node:stream/consumers'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { bytes, count } from '../../admin/text.ts'
 import { AriesError, toAriesError } from '../../base/errors.ts'
-import { accepted, ended, type Terms } from '../shared/ledger.ts'
+import { accepted, ended, endedAt, type Terms } from '../shared/ledger.ts'
 import {
   bytesOf,
   changesOf,
@@ -116,7 +116,7 @@ export class Change {
       complaints.push(await this.#giveUp(error))
     }
     await cluster
-      .update((ledger) => accepted(ledger, this.#terms))
+      .update((ledger) => endedAt(accepted(ledger, this.#terms), Date.now()))
       .catch((error: AriesError) => {
         const problem = `it is not known whether the ${kind} was recorded: ${error.message}`
         const todo = `if \`aries releases\` still shows the old release as current, run the ${kind} again`
@@ -314,7 +314,9 @@ export class Change {
     const isRecorded =
       isKnown &&
       (await cluster
-        .update((ledger) => (own()?.isFinal ? ledger : ended(ledger, outcome, message)))
+        .update((ledger) =>
+          own()?.isFinal ? ledger : endedAt(ended(ledger, outcome, message), Date.now()),
+        )
         .then(
           () => true,
           () => false,

@@ -1,7 +1,7 @@
 /** Lists the folder of a project as the manifest of a release. */
 import { createHash } from 'node:crypto'
 import * as fs from 'node:fs'
-import { dirname, join, relative, resolve, sep } from 'node:path'
+import { dirname, join, posix, relative, resolve, sep } from 'node:path'
 import ignore from 'ignore'
 import { readTextSync } from '../../base/text.ts'
 import {
@@ -51,13 +51,29 @@ export function pack(settings: ProjectSettings, keys: readonly string[]): Packed
   walk.addFolder('')
   const { folder, entries, leftOut } = walk
   const config = pathOf(settings.configFile)
-  const why = leftOut.find(([path]) => path === config)?.[1]
+  const why = leftOut.find(([path]) => `${config}/`.startsWith(`${path}/`))?.[1]
   if (why) refuse(`${config} would be left out (${why}), but a release needs its configuration`)
   const map = settings.mapFile && pathOf(settings.mapFile)
   const hasMap = entries.some(([path]) => path === map)
-  const text = Buffer.from(JSON.stringify({ config, ...(hasMap && { map }), entries }))
+  const { linked } = settings
+  for (const path of linked) addFoldersAbove(path, entries)
+  const paths = { config, ...(hasMap && { map }), ...(linked.length > 0 && { linked }) }
+  const text = Buffer.from(JSON.stringify({ ...paths, entries }))
   const release = nameOf(text)
   return { release, folder, manifest: parseManifest(text, release), text, leftOut }
+}
+
+/** The link to a linked folder needs them, also if the project lacks them. */
+function addFoldersAbove(path: string, entries: Entry[]): void {
+  const parent = posix.dirname(path)
+  if (parent === '.') return
+  addFoldersAbove(parent, entries)
+  const kind = entries.find(([other]) => other === parent)?.[1]
+  if (kind === undefined) entries.push([parent, 'folder', 0, ''])
+  else if (kind !== 'folder')
+    refuse(
+      `push.linkedFolders: ${parent} is a ${kind === 'link' ? 'symbolic link' : 'file'}, so it cannot contain ${path}; name the folder by its real path`,
+    )
 }
 
 type WhyLeftOut = (path: string, isFolder: boolean) => string | undefined

@@ -1,7 +1,10 @@
 /** What the configuration of a project says about its release. Variables stay as they are: the machines have the values. */
 import { existsSync } from 'node:fs'
 import { dirname, isAbsolute, join, relative, resolve, sep } from 'node:path'
+import { z } from 'zod'
 import { ConfigDocument } from '../../config/document.ts'
+import { validate } from '../../config/issues.ts'
+import { linkedPathsOf, pushSchema } from '../../config/schema/push.ts'
 import { interpolate } from '../../config/text/interpolate.ts'
 import { type KeyPath, Problems } from '../../config/text/problems.ts'
 import { refuse } from '../shared/manifest.ts'
@@ -20,6 +23,8 @@ export interface ProjectSettings {
   readonly mapFile: string | undefined
   /** By absolute path: why a file or folder stays out of the release. */
   readonly leftOut: ReadonlyMap<string, string>
+  /** `push.linkedFolders`. */
+  readonly linked: readonly string[]
   readonly setsTrial: boolean
 }
 
@@ -50,14 +55,21 @@ export async function readProjectSettings(configFile: string): Promise<ProjectSe
         document.add(path, `leads out of the project (${folder}); move the files into it`)
     }
   }
+  const push = validate(
+    z.object({ push: pushSchema.unwrap().pick({ linkedFolders: true }).loose().optional() }),
+    document,
+  )?.push
   if (problems.count > 0) refuse(problems.toError().message)
+  const linked = linkedPathsOf(push?.linkedFolders ?? [])
   for (const path of dataOf(document, folder, absolute)) leftOut.set(path, 'data')
+  for (const path of linked) leftOut.set(join(folder, path), 'a linked folder')
   const map = document.setting('map')
   return {
     folder,
     configFile,
     mapFile: absolute(typeof map === 'string' ? map : './cluster.yaml'),
     leftOut,
+    linked,
     setsTrial: 'trialMs' in Object(document.setting('deploy')),
   }
 }

@@ -20,6 +20,7 @@ import { refuse } from '../shared/manifest.ts'
 import { projectFolderOf } from '../shared/project-folder.ts'
 import type { Findings } from '../shared/steps.ts'
 import type { ReleaseFolder } from './folder.ts'
+import { checkLinkedFolders, makeLinkedFolders } from './linked-folders.ts'
 import {
   activeMap,
   loadRelease,
@@ -77,6 +78,9 @@ async function examine(check: Check): Promise<Checked> {
   const config = await withRunningCode(loaded, folder, running)
   const before = serving?.member.config
   await checkLasting(config, check)
+  await checkLinkedFolders(config, check, usesStore(config) ? sqliteFile(config.store) : undefined)
+  // A module may write to them while it loads.
+  await makeLinkedFolders(config, folder)
   const isNew = (kind: 'classes' | 'tasks'): boolean =>
     [...config[kind].keys()].some((name) => !before?.[kind].has(name))
   const addsModules = isNew('classes') || isNew('tasks')
@@ -94,8 +98,12 @@ async function examine(check: Check): Promise<Checked> {
   const getsFirstNodes = before?.map.nodes.length === 0 && config.map.nodes.length > 0
   const lists = ({ map: members }: Pick<Config, 'map'>): boolean =>
     members[`${role}s`].some((member) => member.id === id)
+  const changes = changesOf(serving, config)
+  const lost = await lostFiles(serving, config)
+  if (config.push.missingFiles === 'ask') changes.losses = [...changes.losses, ...lost]
+  else warnings.push(...lost.map((each) => `this removes ${each}, which has traffic`))
   const findings = {
-    ...changesOf(serving, config),
+    ...changes,
     storeProblem: getsFirstNodes ? await storeProblemOf(config, check.log) : undefined,
     warnings,
     restartNote: serving && restartNote(role, id, serving.member.started, config),
@@ -179,7 +187,7 @@ async function checkModules(config: Config, { folder, release }: Check): Promise
   // The command has run the build.
   const input = { file, host, classes, tasks, project: project && { ...project, build: undefined } }
   const entry = entryUrl('cli/check/modules-process.ts')
-  const child = startProcess(entry, [], serialize(input), { runsUserCode: true })
+  const child = startProcess(entry, [], serialize(input), config.codeStart ?? {})
   return [...(project?.warnings ?? []), ...(await resultOf<string[]>(child))]
 }
 
@@ -201,7 +209,7 @@ async function checkFront(config: Config, before: Config | undefined): Promise<s
 function changesOf(
   serving: ServingMember | undefined,
   config: Config,
-): Pick<Findings, 'routes' | 'settings' | 'losses'> {
+): Pick<Findings, 'routes' | 'settings'> & { losses: string[] } {
   const before = serving?.member.config
   const [old, now] = [before ? routesOf(before) : new Map<string, string>(), routesOf(config)]
   const routes = {
@@ -228,6 +236,25 @@ function changesOf(
     ...(hasTraffic ? listeners.map((address) => `the listener ${address}`) : []),
   ]
   return { routes, settings, losses }
+}
+
+/** The busy routes whose files the release lacks, as after a forgotten build. */
+async function lostFiles(serving: ServingMember | undefined, config: Config): Promise<string[]> {
+  const { recent = [] } = serving?.traffic?.() ?? {}
+  if (recent.length === 0) return []
+  const { lacksFiles } = await import('../../front/files/missing-files.ts')
+  const lacking = async ({ routes, pushedFiles }: Config): Promise<Set<string>> => {
+    const names = new Set<string>()
+    for (const route of routes) {
+      const name = nameOfRoute(route)
+      if (recent.includes(name) && (await lacksFiles(route, pushedFiles?.links))) names.add(name)
+    }
+    return names
+  }
+  const [now, before] = [await lacking(config), await lacking(serving!.member.config)]
+  return [...now]
+    .filter((name) => !before.has(name))
+    .map((name) => `the files of the route ${name}`)
 }
 
 function addressesOf({ listeners }: Config): string[] {

@@ -11,6 +11,7 @@ import {
   codeHashOf,
   type Entry,
   isFile,
+  linksOf,
   type Manifest,
   parseManifest,
   refuse,
@@ -78,6 +79,8 @@ export class Draft {
         if (!missing.has(object) && !share(object, to)) missing.set(object, i)
       }
     }
+    for (const [path, , , target] of linksOf(manifest))
+      fs.symlinkSync(target, `${this.#draft}/${path}`)
     const progress = { release: this.#release, missing: [...missing.values()], done: 0 }
     fs.writeFileSync(`${this.#draft}.manifest`, text)
     if (missing.size === 0) this.#complete(manifest, [])
@@ -206,8 +209,13 @@ export function changedFile(folder: string, release: string): string | undefined
   return firstChanged(path, readJson<Manifest>(`${path}.manifest`))?.[0]
 }
 
-function firstChanged(path: string, { entries }: Manifest): Entry | undefined {
-  return entries.find((entry) => isFile(entry) && !isAsPushed(`${path}/${entry[0]}`, entry))
+function firstChanged(path: string, manifest: Manifest): Entry | undefined {
+  // A member of 0.7.0 builds a release without the links to its linked folders.
+  const lacks = ([link]: Entry): boolean =>
+    !fs.lstatSync(`${path}/${link}`, { throwIfNoEntry: false })
+  const differs = (entry: Entry): boolean =>
+    isFile(entry) && !isAsPushed(`${path}/${entry[0]}`, entry)
+  return linksOf(manifest).find(lacks) ?? manifest.entries.find(differs)
 }
 
 /** Neither its size nor its time shows each edit of a file, so its content is read. */

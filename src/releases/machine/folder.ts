@@ -14,12 +14,13 @@ import {
   symlink,
   writeFile,
 } from 'node:fs/promises'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import type { Readable } from 'node:stream'
 import { z } from 'zod'
 import { entryUrl } from '../../base/child-process.ts'
 import { AriesError } from '../../base/errors.ts'
 import { reasonOf } from '../../base/files.ts'
+import type { AssetList } from '../../config/schema/push.ts'
 import {
   choiceSchema,
   EMPTY_LEDGER,
@@ -54,6 +55,7 @@ export class ReleaseFolder {
   readonly id: string
   readonly #member: string
   #draftJob: Promise<unknown> = Promise.resolve()
+  #assetText: string | undefined
 
   constructor(path: string, member = '', id = '') {
     this.path = path
@@ -105,6 +107,25 @@ export class ReleaseFolder {
     await rm(draft, { force: true })
     await symlink(release, draft)
     await rename(draft, this.current)
+  }
+
+  /** Where this machine keeps a folder of `push.linkedFolders`. */
+  linkedPathOf(path: string): string {
+    return join(dirname(this.path), path)
+  }
+
+  /** The shards of a front read this file, so that a push need not give them another configuration before its trial. */
+  get assetList(): string {
+    return join(this.path, `${this.#member}.assets.json`)
+  }
+
+  async setAssetList(list: AssetList): Promise<void> {
+    const text = JSON.stringify(list)
+    if (text === this.#assetText) return
+    const draft = `${this.assetList}.new`
+    await writeFile(draft, text)
+    await rename(draft, this.assetList)
+    this.#assetText = text
   }
 
   async summaryOf(release: string): Promise<Summary> {

@@ -11,6 +11,7 @@ import { loadConfig } from '../../config/load.ts'
 import type { Config } from '../../config/schema.ts'
 import type { Migrations, ServingMember } from '../../member/release-follower.ts'
 import {
+  assetListOf,
   type Choice,
   type Ledger,
   madeFinal,
@@ -24,6 +25,7 @@ import { type Findings, type MemberState, type Peer, SILENCE_MS_MAX } from '../s
 import { checkRelease } from './check.ts'
 import type { MemberRecord, ReleaseFolder } from './folder.ts'
 import { LedgerCopy } from './ledger-copy.ts'
+import { makeLinkedFolders } from './linked-folders.ts'
 import {
   activeMap,
   loadRelease,
@@ -155,6 +157,7 @@ export class Follower {
       return loadConfig(source.file, source)
     const map = stage?.map ?? (await activeMap(machine, folder, local))
     const loaded = await loadRelease(machine, folder, { release, map })
+    await makeLinkedFolders(loaded, folder)
     const config = await withRunningCode(loaded, folder, this.#serving?.code?.())
     return stage ? staged(config, stage.before) : config
   }
@@ -372,6 +375,11 @@ export class Follower {
   #settle(): Promise<void> {
     return this.#inTurn(async () => {
       const { ledger } = this
+      // A full disk must not block a rollback. The front then keeps its last list.
+      if (this.#init.role === 'front')
+        await this.folder
+          .setAssetList(assetListOf(ledger, this.#ledAttempt !== undefined))
+          .catch(() => undefined)
       const trouble = this.#trouble
       const mustWait =
         trouble?.version === ledger.version && performance.now() - trouble.atMs < RETRY_MS

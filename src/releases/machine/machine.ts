@@ -167,6 +167,7 @@ export async function loadRelease(
   for (const file of [config.accessLog?.file, ...sockets]) {
     if (file?.startsWith(machine.folder! + sep)) ensureFolder(dirname(file))
   }
+  const { linkedFolders, workingDirectory, nodeEnv, keepAssetsMs } = config.push
   const folders = config.jobs.folders.map((each) =>
     (each + sep).startsWith(root + sep) ? folder.current + each.slice(root.length) : each,
   )
@@ -174,6 +175,13 @@ export async function loadRelease(
     ...config,
     release,
     codeRelease: release,
+    codeStart: { cwd: workingDirectory === 'release' ? root : undefined, nodeEnv },
+    pushedFiles: {
+      root,
+      links: linkedFolders.map((path) => join(root, path)),
+      listFile: folder.assetList,
+      keepAssetsMs,
+    },
     releases: { folder: machine.folder! },
     machineFiles: [machine.file, machine.map.file],
     ...(map.isStandalone && { isStandalone: true }),
@@ -217,10 +225,14 @@ export async function withRunningCode(
   const hasOtherFile =
     [...classes].some(([name, { file }]) => (old?.classes.get(name)?.file ?? file) !== file) ||
     [...tasks].some(([name, file]) => (old?.tasks.get(name) ?? file) !== file)
-  if (hasOtherFile) return config
+  const codeStart = moved(config.codeStart!)
+  // Only new processes get another working directory or `NODE_ENV`.
+  const startsOtherwise = JSON.stringify(old?.codeStart ?? codeStart) !== JSON.stringify(codeStart)
+  if (hasOtherFile || startsOtherwise) return config
   return {
     ...config,
     codeRelease: running,
+    codeStart,
     classes,
     tasks,
     ...(config.project && { project: moved(config.project) }),

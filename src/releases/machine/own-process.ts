@@ -9,23 +9,26 @@ import { fromBody } from '../../base/errors.ts'
 import { killGroup } from '../../base/kill-group.ts'
 import { ownFilesForChild } from '../../base/own-files.ts'
 import { environmentForCode } from '../../config/environment.ts'
+import type { CodeStart } from '../../config/schema/push.ts'
 import { refuse } from '../shared/manifest.ts'
 
 const OWN_FILES = 3
 
 /**
  * Starts a module of Aries as a process. `input` is its standard input, which also ends when `input` breaks.
- * `runsUserCode`: the processes that it starts end with it, because they would keep its output open.
+ * `codeStart` is set if it runs the code of users. The processes that it starts then end with it, because they would keep its output open.
  */
 export function startProcess(
   entry: URL,
   args: readonly string[],
   input: Readable | Buffer,
-  { runsUserCode = false } = {},
+  codeStart?: CodeStart,
 ): ChildProcessWithoutNullStreams {
-  const { NOTIFY_SOCKET: _, ...env } = environmentForCode()
+  const runsUserCode = codeStart !== undefined
+  const { NOTIFY_SOCKET: _, ...env } = environmentForCode(codeStart)
   const own = ownFilesForChild(OWN_FILES)
   const child = spawn(runningNode(), [...own.execArgv, fileURLToPath(entry), ...args], {
+    cwd: codeStart?.cwd,
     env: { ...env, ...own.env },
     detached: runsUserCode,
     stdio: ['pipe', 'pipe', 'pipe', own.file ?? 'ignore'],

@@ -5,6 +5,7 @@
  */
 import { isDeepStrictEqual } from 'node:util'
 import { z } from 'zod'
+import type { AssetList } from '../../config/schema/push.ts'
 import { type ClassAtVersion, withMigrations } from '../../store/class-version.ts'
 import { RELEASE_NAME } from './manifest.ts'
 
@@ -20,6 +21,8 @@ const attemptSchema = z.object({
   kind: z.enum(['push', 'rollback']),
   release: name,
   atMs: z.number(),
+  /** Absent: it still runs, was interrupted, or is of 0.7.0. */
+  endedAtMs: z.number().optional(),
   by: z.string(),
   commit: z.string().optional(),
   outcome: z.enum(['running', 'accepted', 'refused', 'undone', 'interrupted']),
@@ -101,6 +104,11 @@ function withLast(ledger: Ledger, change: Partial<Attempt>): Ledger {
   return { ...ledger, version: ledger.version + 1, history }
 }
 
+/** Records when the last attempt has ended. Call it on the result of `ended` or `accepted`, whose version it keeps. */
+export function endedAt(ledger: Ledger, endedAtMs: number): Ledger {
+  return { ...withLast(ledger, { endedAtMs }), version: ledger.version }
+}
+
 /** The running attempt has failed. */
 export function ended(ledger: Ledger, outcome: 'refused' | 'undone', why: string): Ledger {
   return withLast(ledger, { outcome, why: why.slice(0, WHY_LENGTH_MAX) })
@@ -158,6 +166,21 @@ export function isAhead({ accepted: current = '', history }: Ledger, release: st
     .filter((each) => each.kind === 'push' && outcomeWithoutCommand(each) === 'accepted')
     .map((each) => each.release)
   return pushed.lastIndexOf(release) > pushed.lastIndexOf(current)
+}
+
+/** The releases whose pages visitors may have. `isLed`: the command of the running attempt is alive. */
+export function assetListOf(ledger: Ledger, isLed: boolean): AssetList {
+  const list = new Map<string, number>()
+  let replaced: string | undefined
+  for (const attempt of ledger.history) {
+    if (attempt.outcome === 'refused') continue
+    const { release, outcome, atMs, endedAtMs = atMs } = attempt
+    const endMs = outcome === 'running' && isLed ? Number.MAX_SAFE_INTEGER : endedAtMs
+    for (const each of [release, replaced ?? release]) list.set(each, endMs)
+    if (outcomeWithoutCommand(attempt) === 'accepted') replaced = release
+  }
+  const kept = releasesToKeep(ledger)
+  return Object.fromEntries([...list].filter(([release]) => kept.includes(release)))
 }
 
 export function releasesOf({ accepted: release, map }: Choice): string[] {

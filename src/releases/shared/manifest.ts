@@ -27,6 +27,8 @@ export interface Manifest {
   readonly config: string
   /** The path of the cluster file, if the project has one. */
   readonly map?: string
+  /** The paths of `push.linkedFolders`. The machine makes a link at each. */
+  readonly linked?: readonly string[]
   readonly entries: readonly Entry[]
 }
 
@@ -53,10 +55,17 @@ export function bytesOf(entries: readonly Entry[]): number {
 }
 
 /** The same for releases that differ only in their configuration and cluster file. */
-export function codeHashOf({ config, map, entries }: Manifest): string {
+export function codeHashOf(manifest: Manifest): string {
+  const { config, map } = manifest
+  const entries = [...manifest.entries, ...linksOf(manifest)]
   // A project file is both: it has the bindings of the code.
   const settings = /\.ya?ml$/.test(config) ? [config, map] : [map]
   return nameOf(JSON.stringify(entries.filter(([path]) => !settings.includes(path))))
+}
+
+/** The links to the linked folders, which lie beside the folder of all releases. */
+export function linksOf({ linked = [] }: Manifest): Entry[] {
+  return linked.map((path) => [path, 'link', 0, '../'.repeat(path.split('/').length + 1) + path])
 }
 
 export function checkLimits(entries: number, bytes: number): void {
@@ -81,8 +90,14 @@ export function parseManifest(text: Buffer, name: string): Manifest {
   if (!manifest || !Array.isArray(manifest.entries))
     refuse('the release is damaged: the list of files is malformed')
   const kinds = new Map<string, string>([['.', 'folder']])
-  for (const entry of manifest.entries as readonly Entry[]) {
-    if (!isEntry(entry)) refuse('the release is damaged: the list of files has a malformed entry')
+  const { linked = [] } = manifest
+  const isListed =
+    (manifest.entries as unknown[]).every(isEntry) &&
+    Array.isArray(linked) &&
+    linked.every((path) => typeof path === 'string')
+  if (!isListed) refuse('the release is damaged: the list of files has a malformed entry')
+  const links = linksOf(manifest)
+  for (const entry of [...manifest.entries, ...links] as readonly Entry[]) {
     const [path, kind, , content] = entry
     const parent = posix.dirname(path)
     const isPlain = path.split('/').every((part) => !['', '.', '..'].includes(part))
@@ -95,7 +110,7 @@ export function parseManifest(text: Buffer, name: string): Manifest {
         `the path ${path.slice(0, 200)}… is longer than ${LIMITS.pathBytes} bytes; shorten it, or list it in .ariesignore`,
       )
     if (kinds.has(path)) refuse(`the release is damaged: ${path} is listed twice`)
-    if (kind === 'link' && !staysWithin(parent, content))
+    if (kind === 'link' && !links.includes(entry) && !staysWithin(parent, content))
       refuse(
         `the symbolic link ${path} leads out of the release; replace it with a copy of its target`,
       )

@@ -1,0 +1,105 @@
+/** How a pushed project runs on its machines. */
+import { posix } from 'node:path'
+import { z } from 'zod'
+import { quantity, text } from './values.ts'
+
+const LINKED_FOLDERS_MAX = 32
+const DAYS_30_MS = 30 * 86_400_000
+
+/** Without `./` and the slash at its end. */
+function linkedPathOf(written: string): string {
+  return posix.normalize(written).replace(/\/$/, '')
+}
+
+/** Each folder once, and none that lies in another. */
+export function linkedPathsOf(written: readonly string[]): string[] {
+  const paths = [...new Set(written.map(linkedPathOf))].sort()
+  return paths.filter((path) => !paths.some((other) => path.startsWith(`${other}/`)))
+}
+
+const linkedFolder = text
+  .refine(
+    (path) => !/^(?:\/|\.{0,2}(?:\/|$))|[\\\0]/.test(linkedPathOf(path)),
+    'must be a folder inside the project, written from the top of the project, such as `uploads` or `public/images`',
+  )
+  .refine(
+    (path) => linkedPathOf(path).split('/')[0] !== 'releases',
+    'cannot be in `releases/`, where the machines keep their releases; choose another name',
+  )
+
+export const pushSchema = z
+  .strictObject({
+    linkedFolders: z
+      .array(linkedFolder)
+      .max(LINKED_FOLDERS_MAX)
+      .default([])
+      .describe(
+        'Folders that the code writes to, relative to the top of the project, such as `uploads`. They never travel. Each machine keeps its own in `releases.folder`, and every release links to them.',
+      ),
+    workingDirectory: z
+      .enum(['release', 'member'])
+      .optional()
+      .describe(
+        'The working directory of tasks and workers: the top of their `release`, or that of the `member`. Default: `release` in edition 2, otherwise `member`.',
+      ),
+    nodeEnv: text
+      .optional()
+      .describe(
+        '`NODE_ENV` of tasks and workers, unless the machine sets that variable. Default: `production` in edition 2, otherwise none.',
+      ),
+    keepAssetsMs: quantity('ms', 0, DAYS_30_MS)
+      .optional()
+      .describe(
+        'How long after a push or rollback the fronts still serve the files with a hash in their name that the replaced release has. With more than 0, they also serve those of the release on trial. Default: 24 hours in edition 2, otherwise 0.',
+      ),
+    missingFiles: z
+      .enum(['ask', 'warn'])
+      .optional()
+      .describe(
+        'What the command does if the release lacks the files of a route that has traffic. Default: `ask` in edition 2, otherwise `warn`.',
+      ),
+  })
+  .prefault({})
+  .describe('What applies only after `aries push` (docs/reference/releases.md).')
+
+/** `push` with the defaults of the edition. */
+export interface PushSettings {
+  readonly linkedFolders: string[]
+  readonly workingDirectory: 'release' | 'member'
+  readonly nodeEnv: string | undefined
+  readonly keepAssetsMs: number
+  readonly missingFiles: 'ask' | 'warn'
+}
+
+export function pushSettingsOf(
+  written: z.output<typeof pushSchema>,
+  defaults: Omit<PushSettings, 'linkedFolders'>,
+): PushSettings {
+  return {
+    linkedFolders: linkedPathsOf(written.linkedFolders),
+    workingDirectory: written.workingDirectory ?? defaults.workingDirectory,
+    nodeEnv: written.nodeEnv ?? defaults.nodeEnv,
+    keepAssetsMs: written.keepAssetsMs ?? defaults.keepAssetsMs,
+    missingFiles: written.missingFiles ?? defaults.missingFiles,
+  }
+}
+
+/** Where the files of a pushed release lie on a front's machine. The paths have no symbolic links. */
+export interface PushedFiles {
+  /** The folder of the release. The other releases lie beside it. */
+  readonly root: string
+  /** The links to the folders of `push.linkedFolders`. */
+  readonly links: readonly string[]
+  /** The file with the front's `AssetList`. */
+  readonly listFile: string
+  readonly keepAssetsMs: number
+}
+
+/** By release: when the last push or rollback ended that has tried, brought or replaced the release. */
+export type AssetList = Readonly<Record<string, number>>
+
+/** How the processes start that run the modules of a pushed release. */
+export interface CodeStart {
+  readonly cwd?: string | undefined
+  readonly nodeEnv?: string | undefined
+}
