@@ -17,6 +17,7 @@ export const EDITIONS: Readonly<Record<number, EditionDefaults>> = {
     workingDirectory: 'member',
     nodeEnv: undefined,
     keepAssetsMs: 0,
+    rollout: 'serial',
     missingFiles: 'warn',
   },
   2: {
@@ -25,6 +26,7 @@ export const EDITIONS: Readonly<Record<number, EditionDefaults>> = {
     workingDirectory: 'release',
     nodeEnv: 'production',
     keepAssetsMs: 86_400_000,
+    rollout: 'parallel',
     missingFiles: 'ask',
   },
 }

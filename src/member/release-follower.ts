@@ -23,6 +23,8 @@ export interface Migrations {
   readonly accepted: string | undefined
   /** The node has missed the accepted release, so the versions of its own code say nothing of the stored states. */
   readonly isBehind: boolean
+  /** A push has staged its release here. The member ends that stage when the command is silent. */
+  readonly isPushing: boolean
   /** Records that the release may migrate states to these versions. `hasStarted`: see `withMigrations`. */
   add(release: string, versions: readonly ClassAtVersion[], hasStarted: boolean): Promise<void>
   /** Accepts the release, which is about to migrate all other states. False: no push has staged the release. */

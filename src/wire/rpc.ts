@@ -272,6 +272,8 @@ export interface DeployReport {
   readonly oldFingerprint?: number
   /** The old tasks still serve, as `holdsTasks` has asked. */
   readonly holdsTasks?: boolean
+  /** With `holdsTasks`: the tasks need so little CPU time that no other node has to help while the new process is cold. */
+  readonly hasLightTasks?: boolean
   /** No worker has moved yet, as `holdsWorkers` has asked. */
   readonly holdsWorkers?: boolean
   /** The deploy has stopped because the new code does not fit the stored states. */

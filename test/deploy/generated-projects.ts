@@ -11,7 +11,7 @@ import { promisify } from 'node:util'
 import t, { type Test } from 'tap'
 import { Fleet, PATIENCE_MS } from '../contract/releases/fleet.ts'
 import { blocksOf } from '../docs/pages.ts'
-import { cleanEnv } from '../helpers/aries.ts'
+import { inheritedEnv } from '../helpers/aries.ts'
 import { noBrowser, runInPage } from '../helpers/browser.ts'
 import { freePorts } from '../helpers/ports.ts'
 import { serve } from '../helpers/servers.ts'
@@ -144,7 +144,7 @@ async function visit(url: string): Promise<void> {
 
 async function play(t: Test, generator: string, project: Project): Promise<void> {
   const { fleet, files, webs } = await startFleet(t, generator)
-  const env = cleanEnv({ NEXT_TELEMETRY_DISABLED: '1' })
+  const env = { ...inheritedEnv(), NEXT_TELEMETRY_DISABLED: '1' }
   const shell = (line: string, cwd: string) => promisify(execFile)('sh', ['-c', line], { cwd, env })
   const edit: Edit = (file, from, to) => {
     const path = join(fleet.project, file)

@@ -30,6 +30,11 @@ const CHANGES: Readonly<Record<Setting, { readonly place: string; readonly notic
     noticed:
       'A deleted file with a hash in its name [is still served](releases.md#scripts-of-open-pages) for this time after the push.',
   },
+  rollout: {
+    place: 'push',
+    noticed:
+      'With `aries push --trial 0`, the workers of all nodes move at once, when every node has loaded the code. Code that crashes then does so on all nodes before the push is undone.',
+  },
   missingFiles: {
     place: 'push',
     noticed:

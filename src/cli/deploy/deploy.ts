@@ -75,10 +75,7 @@ export async function* rollOut(
         ...(id !== nodes.at(-1) && { holdsTasks: true }),
         ...(skipsWait && { skipsWait }),
       }
-      const { holdsTasks, ...report } = await withProgress(
-        () => noteOf(client, id),
-        () => client.call('deploy', { id, generation, ...how }),
-      )
+      const { holdsTasks, ...report } = await deployOn(client, { id, generation, ...how })
       if (holdsTasks) holding.push(id)
       else if (report.failure === null) switched = id
       unjudged.push(report)
@@ -94,6 +91,17 @@ export async function* rollOut(
     // Also if a later node cannot be reached.
     yield* unjudged.map((each) => compared(each, newest ?? unjudged[0]))
   }
+}
+
+/** Deploys on one node, and prints what the node waits for. */
+export function deployOn(
+  client: AdminClient,
+  order: { readonly id: string; readonly generation: number },
+): Promise<DeployReport> {
+  return withProgress(
+    () => noteOf(client, order.id),
+    () => client.call('deploy', order),
+  )
 }
 
 export async function nextGeneration(client: AdminClient): Promise<number> {

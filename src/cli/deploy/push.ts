@@ -12,7 +12,7 @@ import { type ConfigOptions, configFileOf, type ReadOptions } from '../terminal/
 import { EXIT, ignoreClosedOutput, print, printJson, remark } from '../terminal/output.ts'
 import { onStopSignals } from '../terminal/signals.ts'
 import { buildCommandOf, runBuildCommand } from './build-project.ts'
-import { nextGeneration, reportText, rollOut } from './deploy.ts'
+import { deployOn, nextGeneration, reportText, rollOut } from './deploy.ts'
 import { trialOfPush } from './trial.ts'
 
 interface Options extends ReadOptions, ConfigOptions {
@@ -100,23 +100,24 @@ async function change(
   }
   let watching: ReturnType<typeof watchResponses> | undefined
   const watch = (client: AdminClient): Promise<unknown> => (watching ??= watchResponses(client))
+  /** A node may be waiting for responses, which takes minutes. Ctrl-C ends that wait. */
+  const endingWaits = <T>(client: AdminClient, work: () => Promise<T>): Promise<T> => {
+    const endWait = (): void => void client.call('canceltrial').catch(() => undefined)
+    signal.addEventListener('abort', endWait)
+    return work().finally(() => signal.removeEventListener('abort', endWait))
+  }
   const deploy: Tools['deploy'] = async (admin, nodes, durationMs) => {
     const client = clientAt(admin)
     await watch(client)
     if (durationMs > 0)
       return trialOfPush(client, { nodes, durationMs, generation: nextGeneration }, signal, say)
-    // A node may be waiting for responses, which takes minutes.
-    const stopWait = (): void => void client.call('canceltrial').catch(() => undefined)
-    signal.addEventListener('abort', stopWait)
-    try {
+    return endingWaits(client, async () => {
       for await (const report of rollOut(client, nodes, { cancelSignal: signal })) {
         if (report.failure !== null) return `${report.node}: ${report.failure}`
         say(reportText(report, []))
       }
       return undefined
-    } finally {
-      signal.removeEventListener('abort', stopWait)
-    }
+    })
   }
   const nodeAdmin: Tools['nodeAdmin'] = {
     nextGeneration: async ({ address }) => {
@@ -124,7 +125,11 @@ async function change(
       const [generation] = await Promise.all([nextGeneration(client), watch(client)])
       return generation
     },
-    deploy: ({ id, address }, order) => clientAt(address).call('deploy', { id, ...order }),
+    deploy: ({ id, address }, order) => {
+      const client = clientAt(address)
+      if (order.isUrgent) return client.call('deploy', { id, ...order })
+      return endingWaits(client, () => deployOn(client, { id, ...order }))
+    },
     deployTasks: ({ id, address }) => clientAt(address).call('deploytasks', { id }),
     onDeployed: (report) => say(reportText(report, [])),
   }

@@ -52,6 +52,12 @@ export const pushSchema = z
       .describe(
         'How long after a push or rollback the fronts still serve the files with a hash in their name that the replaced release has. With more than 0, they also serve those of the release on trial. Default: 24 hours in edition 2, otherwise 0.',
       ),
+    rollout: z
+      .enum(['parallel', 'serial'])
+      .optional()
+      .describe(
+        'Whether a push without a trial gives the new code to all nodes at once, or to one node after another. Default: `parallel` in edition 2, otherwise `serial`.',
+      ),
     missingFiles: z
       .enum(['ask', 'warn'])
       .optional()
@@ -68,6 +74,7 @@ export interface PushSettings {
   readonly workingDirectory: 'release' | 'member'
   readonly nodeEnv: string | undefined
   readonly keepAssetsMs: number
+  readonly rollout: 'parallel' | 'serial'
   readonly missingFiles: 'ask' | 'warn'
 }
 
@@ -80,6 +87,7 @@ export function pushSettingsOf(
     workingDirectory: written.workingDirectory ?? defaults.workingDirectory,
     nodeEnv: written.nodeEnv ?? defaults.nodeEnv,
     keepAssetsMs: written.keepAssetsMs ?? defaults.keepAssetsMs,
+    rollout: written.rollout ?? defaults.rollout,
     missingFiles: written.missingFiles ?? defaults.missingFiles,
   }
 }

@@ -221,7 +221,7 @@ export class Deploy {
     try {
       started = await rollout.start(ownStatesOnly)
       const { host, pool } = started
-      if (holdsWorkers && (hasOrder || isUrgent))
+      if (holdsWorkers && (hasOrder || isUrgent || holdsTasks))
         answer = await this.#holdWorkers(rollout, pool, answer)
       await rollout.beforeFirstShare()
       const next = hosts.siblings(host)
@@ -259,6 +259,7 @@ export class Deploy {
       ...(fingerprint !== undefined && { fingerprint }),
       ...(oldFingerprint !== undefined && { oldFingerprint }),
       ...(holds && { holdsTasks: true }),
+      ...(holds && holdsWorkers && pools.isLight && { hasLightTasks: true }),
       ...(stop.isOfStates && { isOfStates: true }),
     }
     if (accepted) log.info(report, 'deployed')
@@ -291,12 +292,15 @@ export class Deploy {
     const { generation } = rollout
     const held = new HeldWorkers(generation, pool)
     this.#heldWorkers = held
-    rollout.note = 'the workers wait until the tasks of all nodes have the new code'
+    rollout.note = 'the workers wait until all nodes are ready for the new code'
     const left = rollout.moves.old(generation).length
     const { node } = this.#init
     answer({ node, generation, moved: 0, left, failure: null, ms: 0, holdsWorkers: true })
     try {
-      return await held.untilReleased(this.#deps.world.clock)
+      return await held.untilReleased(
+        this.#deps.world.clock,
+        () => this.#deps.migrations()?.isPushing === true,
+      )
     } finally {
       this.#heldWorkers = undefined
       rollout.note = undefined

@@ -21,13 +21,19 @@ export class HeldWorkers {
     this.pool = pool
   }
 
-  /** Resolves with the function that takes the final report. Rejects if the deploy is to be given up. */
-  async untilReleased(clock: Clock): Promise<Answer> {
-    const timer = clock.after(HOLD_MS, () =>
-      this.cancel(
-        `the command that began the deploy did not continue it within ${HOLD_MS} ms; run \`aries deploy\` again`,
-      ),
-    )
+  /**
+   * Resolves with the function that takes the final report. Rejects if the deploy is to be given up. `isPushing`: a
+   * command is alive, and may wait for long for a node that tests a migration.
+   */
+  async untilReleased(clock: Clock, isPushing: () => boolean): Promise<Answer> {
+    const check = (): void => {
+      if (isPushing()) timer = clock.after(HOLD_MS, check)
+      else
+        this.cancel(
+          `the command that began the deploy did not continue it within ${HOLD_MS} ms; run \`aries deploy\` again`,
+        )
+    }
+    let timer = clock.after(HOLD_MS, check)
     return this.#release.promise.finally(() => timer.cancel())
   }
 

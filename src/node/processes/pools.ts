@@ -142,6 +142,11 @@ export class Pools extends Supervisor<PoolMethods, PoolProcess> {
     }
   }
 
+  /** Whether a cold process would keep up with the present requests. */
+  get isLight(): boolean {
+    return (this.current?.stats ?? IDLE).cpu < WARM.cores
+  }
+
   /** Resolves when the current process has become warm or has no requests, or after some seconds. */
   async untilWarm(): Promise<void> {
     for (let checks = 0; checks < WARM.checksMax; checks++) {

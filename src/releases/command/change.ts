@@ -272,9 +272,11 @@ export class Change {
     if (this.#isUrgent) {
       // The newer pages and routes go before the code that they may need.
       const onLoaded = () => stage(goesBack ? this.#running('front') : [])
-      return switchCode({ cluster, nodes, admin, goesBack, signal, onLoaded })
+      return switchCode({ cluster, nodes, admin, goesBack, isUrgent: true, signal, onLoaded })
     }
     const ms = this.#running('node', ({ hasModules }) => hasModules).length > 0 ? trialMs : 0
+    if (ms === 0 && this.#findings.get(nodes[0]!)!.rollout === 'parallel')
+      return switchCode({ cluster, nodes, admin, goesBack, isUrgent: false, signal })
     this.#hasServed ||= ms > 0
     const ids = nodes.map(({ id }) => id)
     const failure = await deploy(nodes[0]!.address, ids, ms)
@@ -289,7 +291,7 @@ export class Change {
     for (const members of [this.#running('front'), nodes])
       await cluster.each(members, ({ client }) => client.call('unstage', this.#push, LONG_STEP_MS))
     const admin = { ...this.#tools.nodeAdmin, onDeployed: () => undefined }
-    await switchCode({ cluster, nodes, admin, goesBack: true })
+    await switchCode({ cluster, nodes, admin, goesBack: true, isUrgent: true })
   }
 
   /**

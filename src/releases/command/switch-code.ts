@@ -1,6 +1,6 @@
 /**
- * Gives all nodes other code at once, for a rollback or a forced push. No node waits for its turn, or for the code that
- * it runs. The newer tasks may call methods that only the newer workers have, so that decides the order.
+ * Gives all nodes other code at once, for a rollback or a push without a trial. No node waits for its turn. The
+ * newer tasks may call methods that only the newer workers have, so that decides the order.
  */
 import type { DeployReport } from '../../wire/rpc.ts'
 import { refuse } from '../shared/manifest.ts'
@@ -10,7 +10,7 @@ export interface DeployOrder {
   readonly generation: number
   readonly holdsWorkers?: true
   readonly holdsTasks?: true
-  readonly isUrgent?: true
+  readonly isUrgent?: boolean
   readonly ownStatesOnly?: boolean
 }
 
@@ -29,6 +29,8 @@ export interface CodeSwitch {
   readonly admin: NodeAdmin
   /** The code is older than the running code. */
   readonly goesBack: boolean
+  /** No node waits for the code that it runs. */
+  readonly isUrgent: boolean
   /** Called when all nodes have loaded the code and found that it reads the stored states, and before it serves. */
   readonly onLoaded?: () => Promise<void>
   readonly signal?: AbortSignal
@@ -36,7 +38,7 @@ export interface CodeSwitch {
 
 /** After a failure or Ctrl-C, the nodes that still hold their workers give the deploy up when the push ends. */
 export async function switchCode(plan: CodeSwitch): Promise<void> {
-  const { cluster, nodes, admin, goesBack, signal } = plan
+  const { cluster, nodes, admin, goesBack, isUrgent, signal } = plan
   const step = <T>(some: Iterable<Reached>, ask: (node: Reached) => Promise<T>) => {
     signal?.throwIfAborted()
     return cluster.some([...some], ask, { judges: true })
@@ -49,8 +51,8 @@ export async function switchCode(plan: CodeSwitch): Promise<void> {
     return report
   }
   /** In two halves, because the warm pools take the requests that the cold pools cannot. */
-  const switchTasks = async (some: readonly Reached[]): Promise<Reached[]> => {
-    const half = Math.floor(some.length / 2)
+  const switchTasks = async (some: readonly Reached[], areLight = false): Promise<Reached[]> => {
+    const half = areLight ? 0 : Math.floor(some.length / 2)
     const switched: Reached[] = []
     for (const group of [some.slice(0, half), some.slice(half)])
       switched.push(...(await step(group, admin.deployTasks)).keys())
@@ -59,7 +61,7 @@ export async function switchCode(plan: CodeSwitch): Promise<void> {
   signal?.throwIfAborted()
   // Each node raises the number as far as it must.
   const generation = await admin.nextGeneration(nodes[0]!).catch(() => 0)
-  const order = { generation, holdsWorkers: true, isUrgent: true } as const
+  const order = { generation, holdsWorkers: true, isUrgent } as const
   const loaded = await step(nodes, (node) =>
     deploy(node, {
       ...order,
@@ -72,7 +74,11 @@ export async function switchCode(plan: CodeSwitch): Promise<void> {
   signal?.throwIfAborted()
   await plan.onLoaded?.()
   const moved = await step(goesBack ? await switchTasks(holding) : holding, (node) =>
-    deploy(node, { generation: loaded.get(node)!.generation }),
+    deploy(node, { generation: loaded.get(node)!.generation, isUrgent }),
   )
-  await switchTasks([...moved.keys()].filter((node) => moved.get(node)!.holdsTasks))
+  const withOldTasks = [...moved.keys()].filter((node) => moved.get(node)!.holdsTasks)
+  await switchTasks(
+    withOldTasks,
+    withOldTasks.every((node) => moved.get(node)!.hasLightTasks),
+  )
 }

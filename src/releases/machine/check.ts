@@ -114,6 +114,7 @@ async function examine(check: Check): Promise<Checked> {
     hasModules: config.classes.size + config.tasks.size > 0,
     addsModules,
     trialMs: config.deploy.trialMs,
+    rollout: config.push.rollout,
   }
   return { findings, map, isBehind }
 }

@@ -100,7 +100,7 @@ export class Follower {
       onChange: () => void this.#settle(),
     })
     this.copy = copy
-    const isBehind = (): boolean => this.#stage?.isBehind === true
+    const stage = (): Stage | undefined => this.#stage
     this.migrations = {
       get releases() {
         return copy.ledger.migrations ?? []
@@ -109,7 +109,10 @@ export class Follower {
         return copy.ledger.accepted
       },
       get isBehind() {
-        return isBehind()
+        return stage()?.isBehind === true
+      },
+      get isPushing() {
+        return stage() !== undefined
       },
       add: async (release, versions, hasStarted) => {
         await this.#amend(release, (ledger) => migrating(ledger, versions, hasStarted))

@@ -70,6 +70,8 @@ export interface Findings {
   readonly hasModules: boolean
   readonly addsModules: boolean
   readonly trialMs: number
+  /** Absent: the member runs 0.7.0. */
+  readonly rollout?: 'parallel' | 'serial'
 }
 
 interface OfPush {
