@@ -4,7 +4,6 @@ import { parseWorkerId } from '../base/identity.ts'
 import { tlsKeysOf, withSpellings } from '../base/keys.ts'
 import { closeNow, listenOn } from '../base/listen.ts'
 import type { Logger } from '../base/log.ts'
-import { createServer } from '../base/node-http.ts'
 import type { Config } from '../config/schema.ts'
 import { acceptTls, type TlsAcceptor } from '../net/member-tls.ts'
 import { HEADER } from '../wire/headers.ts'
@@ -18,6 +17,7 @@ import { type Input, methodAndPath, type Operation } from './operation.ts'
 import { type NodeOperation, OPERATION_ROWS, OPERATIONS } from './operations.ts'
 import { PARTIAL_HEADER } from './partial.ts'
 import { refuse } from './queries.ts'
+import { createLimitedServer } from './request-limit.ts'
 
 /** Large enough for the arguments of a job, the largest body. */
 const BODY_BYTES_MAX = 131_072
@@ -58,7 +58,7 @@ export class AdminServer {
       terms: () => ({ keys: keys.keys, encryption: terms().encryption }),
       canReadState: (request) => this.#guard.allows(OPERATIONS.state, request),
     })
-    this.#server = createServer((request, response) => void this.#serve(request, response))
+    this.#server = createLimitedServer((request, response) => void this.#serve(request, response))
     this.#tls = acceptTls(this.#server, {
       get tlsKeys() {
         return tlsKeysOf(withSpellings(keys.keys))

@@ -2,6 +2,7 @@
 import type { IncomingMessage } from 'node:http'
 import { z } from 'zod'
 import { jsonAnswer, RawAnswer } from '../../admin/handlers.ts'
+import { liftTimeLimit } from '../../admin/request-limit.ts'
 import { AriesError } from '../../base/errors.ts'
 import { parseJsonObject, readBody } from '../../wire/read-body.ts'
 import { ledgerSchema, termsSchema } from '../shared/ledger.ts'
@@ -83,8 +84,12 @@ export async function answerStep(
   return jsonAnswer(await run(follower, input))
 }
 
-/** A computer that is cut off closes no connection, and the next push or rollback would wait behind its upload. */
+/**
+ * An upload may take any time while its command is heard. A computer that is cut off closes no connection, and the next
+ * push or rollback would wait behind its upload.
+ */
 function endWithCommand(upload: IncomingMessage, isHeard: () => boolean): void {
+  liftTimeLimit(upload)
   const timer = setInterval(() => {
     if (upload.complete || upload.destroyed) clearInterval(timer)
     else if (!isHeard()) upload.destroy()

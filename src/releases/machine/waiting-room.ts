@@ -3,11 +3,11 @@ import type { IncomingMessage, ServerResponse } from 'node:http'
 import { Guard } from '../../admin/guard.ts'
 import { jsonAnswer, type RawAnswer } from '../../admin/handlers.ts'
 import { OPERATIONS } from '../../admin/operations.ts'
+import { createLimitedServer } from '../../admin/request-limit.ts'
 import { AriesError, toAriesError } from '../../base/errors.ts'
 import { tlsKeysOf, withSpellings } from '../../base/keys.ts'
 import { listenOn } from '../../base/listen.ts'
 import type { Logger } from '../../base/log.ts'
-import { createServer } from '../../base/node-http.ts'
 import { adminSchema } from '../../config/schema/members.ts'
 import { acceptTls } from '../../net/member-tls.ts'
 import { HEADER } from '../../wire/headers.ts'
@@ -57,7 +57,7 @@ export async function openWaitingRoom(init: WaitingRoomInit): Promise<() => Prom
     if (typeof answer.body === 'string') response.end(answer.body)
     else await sendStream(answer.body, response).catch(() => undefined)
   }
-  const server = createServer((request, response) => void serve(request, response))
+  const server = createLimitedServer((request, response) => void serve(request, response))
   const tls = acceptTls(server, {
     get tlsKeys() {
       return tlsKeysOf(withSpellings(keys()))
