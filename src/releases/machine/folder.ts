@@ -1,5 +1,5 @@
 /** The folder `releases/` of a machine, which its members share. */
-import { randomUUID } from 'node:crypto'
+import { hash, randomUUID } from 'node:crypto'
 import { createReadStream, existsSync } from 'node:fs'
 import {
   link,
@@ -11,6 +11,7 @@ import {
   realpath,
   rename,
   rm,
+  stat,
   symlink,
   writeFile,
 } from 'node:fs/promises'
@@ -38,6 +39,7 @@ import type { Summary } from './disk.ts'
 import { resultOf, startProcess } from './own-process.ts'
 
 const RECORD_ENDING = '.member.json'
+const BOOT_ID_FILE = '/proc/sys/kernel/random/boot_id'
 
 const recordSchema = z.object({
   ledger: ledgerSchema,
@@ -76,7 +78,7 @@ export class ReleaseFolder {
         await link(own, mark).catch((error: unknown) => existsSync(mark) || Promise.reject(error))
         await rm(own)
       }
-      return new ReleaseFolder(await realpath(path), member, await readFile(mark, 'utf8'))
+      return new ReleaseFolder(await realpath(path), member, await idOf(mark))
     } catch (error) {
       throw new AriesError('ARIES_E_CONFIG', `releases.folder: ${path}: ${reasonOf(error)}`)
     }
@@ -246,6 +248,13 @@ export class ReleaseFolder {
     if (child.pid !== undefined) lowerPriority(child.pid)
     return child
   }
+}
+
+/** A copy of the folder has another inode, and a machine from a snapshot has had another boot. */
+async function idOf(mark: string): Promise<string> {
+  const { dev, ino } = await stat(mark, { bigint: true })
+  const boot = await readFile(BOOT_ID_FILE, 'utf8').catch(() => '')
+  return hash('sha256', [await readFile(mark, 'utf8'), dev, ino, boot].join())
 }
 
 function inUse(record: MemberRecord, ofLedger: (ledger: Ledger) => string[]): string[] {
