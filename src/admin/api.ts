@@ -55,6 +55,8 @@ export interface ClusterInfo {
   readonly virtualAddresses?: readonly string[]
   /** `deploy.trialMs`. Absent: a deploy has no trial unless its command asks for one. */
   readonly trialMs?: number
+  /** The pushed release that the answering member serves. Absent: it serves none. */
+  readonly release?: string
   /** Problems that an operator should know about: a refused configuration, a lost store. */
   readonly notes: readonly string[]
 }

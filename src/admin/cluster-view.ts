@@ -151,6 +151,7 @@ export class ClusterView {
       ...(virtualAddresses.length > 0 && { virtualAddresses }),
       ...(config.deploy.trialMs > 0 &&
         process.env[DEV] !== '1' && { trialMs: config.deploy.trialMs }),
+      ...(config.release !== undefined && { release: config.release }),
       notes: [...this.#init.status().notes, ...this.#init.warnings()],
     }
   }

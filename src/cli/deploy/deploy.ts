@@ -30,7 +30,10 @@ export async function deploy(options: DeployOptions): Promise<number> {
   const code = await runCancellable(
     'cancelled: the current node finishes its deploy, and no other node starts deploying; run `aries deploy` again to complete the deploy',
     async (cancelSignal) => {
-      durationMs ??= await configuredTrialMs(options)
+      const cluster = await withClient(options, (client) => client.call('cluster'))
+      if (cluster.release !== undefined) remark(pushedText(cluster.release))
+      const hasNodes = cluster.members.some(({ role }) => role === 'node')
+      durationMs ??= hasNodes ? (cluster.trialMs ?? 0) : 0
       if (durationMs > 0 && !cancelSignal.aborted) return EXIT.ok
       return printReports(
         options,
@@ -43,9 +46,8 @@ export async function deploy(options: DeployOptions): Promise<number> {
   return deployOnTrial(options, { nodes: options.node, durationMs, generation: nextGeneration })
 }
 
-async function configuredTrialMs(options: ReadOptions): Promise<number> {
-  const { trialMs = 0, members } = await withClient(options, (client) => client.call('cluster'))
-  return members.some(({ role }) => role === 'node') ? trialMs : 0
+function pushedText(release: string): string {
+  return `warning: this cluster runs the pushed release ${harmless(release)}, and a deploy only loads that release again; to send your changes, run \`aries push\``
 }
 
 /** Deploys one node after another, until one fails or it is cancelled. `wanted` absent: all live nodes. */
