@@ -191,7 +191,7 @@ function describe(
 const NO_REWRITER = 'the project uses HTMLRewriter, which Aries does not support'
 
 const NO_ESBUILD =
-  'its project needs esbuild to be bundled: run `npm install --save-dev esbuild` there'
+  'its project needs esbuild to be bundled: run `npm install esbuild` there; as a dependency, it is also installed with `--omit=dev`'
 
 function esbuildOf(folder: string): typeof Esbuild | undefined {
   const require = createRequire(`${folder}/package.json`)

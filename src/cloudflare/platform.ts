@@ -23,6 +23,12 @@ export const platform: ProjectPlatform = {
     return readProject(file, env, new Problems(file))?.build
   },
 
+  async servedFolders(file, env) {
+    const { readProject } = await import('./wrangler/read-project.ts')
+    const assets = readProject(file, env, new Problems(file))?.assets
+    return assets ? [assets.directory] : []
+  },
+
   async bundle(project: CloudflareProject, problems) {
     const { bundleProject } = await import('./bundle.ts')
     return bundleProject(project, problems)

@@ -202,7 +202,7 @@ t.test('a project without esbuild is told how to get it', async (t) => {
   const project = config.project as CloudflareProject
   const problems = new Problems(project.file)
   t.equal(await bundleProject({ ...project, file: '/wrangler.json' }, problems), undefined)
-  t.match(problems.lines, [/esbuild.*npm install --save-dev esbuild/])
+  t.match(problems.lines, [/esbuild.*npm install esbuild/])
 })
 
 t.test('lists the files of the project, without those of its packages', async (t) => {

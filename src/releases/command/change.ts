@@ -28,8 +28,10 @@ import {
   unsavedText,
 } from './texts.ts'
 
-/** A server limits the time of a request, so a large release takes several. */
+/** Members of 0.7.0 limit the time of a request, so a large release takes several. */
 const BATCH_BYTES = 32 * 1024 ** 2
+/** A member ends a fetch when its peer falls silent, and the heartbeats notice a silent member. */
+const NO_TIME_LIMIT = 0
 const TRIAL_MS_DEFAULT = 30_000
 const SETTLE_MS_MAX = 180_000
 const POLL_MS = 100
@@ -59,6 +61,8 @@ export interface Plan {
   readonly trialMs: number | 'configured' | undefined
   /** The release is older than the accepted one, so its tasks come before its workers. */
   readonly goesBack?: boolean
+  /** The lines to show before any file travels. `before`: the accepted release, if a member has it. */
+  readonly warnings?: (before: Manifest | undefined) => readonly string[]
 }
 
 export interface ChangeResult {
@@ -81,6 +85,8 @@ export class Change {
   readonly #tools: Tools
   readonly #push: { readonly token: string; readonly release: string }
   #findings = new Map<Reached, Findings>()
+  /** Of the release that was accepted when the change began. */
+  #before: Manifest | undefined
   #sentBytes = 0
   /** Whether clients may have met the release. */
   #hasServed = false
@@ -167,20 +173,29 @@ export class Change {
   }
 
   async #deliver(): Promise<void> {
-    const { packed } = this.#plan
-    const { remark } = this.#tools
+    const { release, packed, warnings } = this.#plan
+    const { remark, signal } = this.#tools
+    this.#before = await this.#manifestOf(this.#cluster.ledger.accepted)
+    for (const line of warnings?.(this.#before) ?? []) remark(line)
     const deliver = async (member: Reached): Promise<void> => {
       if (packed) return this.#send(member, packed)
-      const { warning } = await member.client.call('fetch', this.#push, LONG_STEP_MS)
+      const { warning } = await member.client.call('fetch', this.#push, NO_TIME_LIMIT)
       if (warning) remark(`warning: ${member.id}: ${warning}`)
     }
     // The members of a machine share its folder.
     const byFolder = new Map<string, Promise<void>>()
-    const served = await this.#cluster.some(this.#cluster.members, (member) => {
+    const deliverOnce = async (member: Reached): Promise<void> => {
       const { folderId } = member.state
-      if (!byFolder.has(folderId)) byFolder.set(folderId, deliver(member))
-      return byFolder.get(folderId)!
-    })
+      const first = byFolder.get(folderId)
+      if (!first) return byFolder.set(folderId, deliver(member)).get(folderId)
+      await first
+      // The clone of a machine has the same id if it runs 0.7.0, or if the memory was cloned, too.
+      const { releases } = await member.client.call('state', {})
+      if (!releases?.includes(release)) await deliver(member)
+    }
+    const served = await this.#cluster
+      .some(this.#cluster.members, deliverOnce)
+      .finally(() => signal.throwIfAborted())
     const machines = new Set(Array.from(served.keys(), ({ state }) => state.folderId))
     if (packed) remark(`sent ${bytes(this.#sentBytes)} to ${count(machines.size, 'machine')}`)
   }
@@ -188,22 +203,23 @@ export class Change {
   async #send({ client }: Reached, { folder, manifest, text }: Packed): Promise<void> {
     const { missing = [] } = await client.read<Offer>(client.stream('offer', this.#push, text))
     for (const batch of inBatches(missing.map((i) => manifest.entries[i]!))) {
-      this.#tools.signal.throwIfAborted()
-      const contents = Readable.from(contentsOf(folder, batch), { objectMode: false })
+      const { signal } = this.#tools
+      signal.throwIfAborted()
+      const contents = Readable.from(contentsOf(folder, batch), { objectMode: false, signal })
       await client.read(client.stream('fill', this.#push, contents))
       this.#sentBytes += bytesOf(batch)
     }
   }
 
   async #check(): Promise<void> {
-    const { members, ledger } = this.#cluster
+    const { members } = this.#cluster
     const { remark, confirm, signal } = this.#tools
     const { release, packed } = this.#plan
     const input = { ...this.#push, isRollback: !packed }
     const check = ({ client }: Reached) => client.call('check', input, LONG_STEP_MS)
-    const [findings, before, after] = await Promise.all([
+    const before = this.#before
+    const [findings, after] = await Promise.all([
       this.#cluster.some(members, check, { judges: true }),
-      this.#manifestOf(ledger.accepted),
       packed?.manifest ?? this.#manifestOf(release),
     ])
     this.#findings = findings

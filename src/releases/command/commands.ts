@@ -1,15 +1,14 @@
 /** `aries push`, `aries rollback` and `aries releases`. Each resolves with its result, as data and as text. */
-import { execFileSync } from 'node:child_process'
 import { isAhead, type Ledger, outcomeWithoutCommand, runningAttempt } from '../shared/ledger.ts'
 import { lowerPriority } from '../shared/low-priority.ts'
 import { refuse } from '../shared/manifest.ts'
 import { Change, type Plan, type Tools } from './change.ts'
 import { Cluster, type Command } from './cluster.ts'
+import { commitOf } from './git.ts'
 import { pack } from './pack.ts'
 import { readProjectSettings } from './project-settings.ts'
+import { environmentLines, ignoredLines, staleLines } from './surprises.ts'
 import { type HistoryRow, historyText, leftOutLines, migratedText, sizeText } from './texts.ts'
-
-const GIT_TIMEOUT_MS = 10_000
 
 export interface Access {
   /** The admin port of any member. */
@@ -30,15 +29,17 @@ interface PushOptions {
 }
 
 export async function dryRun(configFile: string, { keys }: Access): Promise<Output> {
-  const packed = pack(await readProjectSettings(configFile), keys)
+  const settings = await readProjectSettings(configFile)
+  const packed = pack(settings, keys)
   const files = packed.manifest.entries
     .filter(([, kind]) => kind !== 'folder')
     .map(([path]) => path)
   const leftOut = packed.leftOut.map(([path, why]) => ({ path, why }))
   const lines = leftOut.map(({ path, why }) => `left out: ${path} (${why})`)
+  const warnings = [...ignoredLines(settings, packed, undefined), ...environmentLines(settings)]
   return {
     data: { release: packed.release, files, leftOut },
-    text: [...files, ...lines, sizeText(packed)].join('\n'),
+    text: [...files, ...lines, ...warnings, sizeText(packed)].join('\n'),
   }
 }
 
@@ -51,12 +52,18 @@ export async function push(
   // The command often runs on a machine of the cluster.
   lowerPriority()
   const packed = pack(settings, access.keys)
-  return change({ kind: 'push', isForced }, access, tools, () => {
+  return change({ kind: 'push', isForced }, access, tools, (ledger) => {
     for (const line of [sizeText(packed), ...leftOutLines(packed)]) tools.remark(line)
+    const commit = commitOf(packed.folder)
     return {
       release: packed.release,
       packed,
-      commit: commitOf(packed.folder),
+      commit,
+      warnings: (before) => [
+        ...ignoredLines(settings, packed, before),
+        ...staleLines(packed, commit, ledger),
+        ...environmentLines(settings),
+      ],
       trialMs: trialMs ?? (settings.setsTrial ? 'configured' : undefined),
     }
   })
@@ -142,21 +149,4 @@ function earlierRelease({ kept }: Ledger, name: string | undefined): string {
   const known = kept.map(({ release }) => release).join(', ') || 'none'
   const how = found.length === 0 ? 'no release' : 'more than one release'
   return refuse(`"${wanted}" names ${how} that the machines keep; available releases: ${known}`)
-}
-
-/** With a `+` if files differ from the commit. Undefined outside of a repository. */
-function commitOf(folder: string): string | undefined {
-  const git = (...args: string[]): string =>
-    execFileSync('git', args, {
-      cwd: folder,
-      encoding: 'utf8',
-      stdio: 'pipe',
-      timeout: GIT_TIMEOUT_MS,
-    }).trim()
-  try {
-    const commit = git('rev-parse', '--short=10', 'HEAD')
-    return git('status', '--porcelain', '.') === '' ? commit : `${commit}+`
-  } catch {
-    return undefined
-  }
 }

@@ -14,22 +14,20 @@ import {
 } from '../shared/manifest.ts'
 import { FOLDER_MARK } from '../shared/project-folder.ts'
 import { isWithin, type ProjectSettings } from './project-settings.ts'
+import { KeySearch, secretByName } from './secrets.ts'
+import { SparePackages } from './spare-packages.ts'
 
 const IGNORE_FILE = '.ariesignore'
 const ALWAYS_LEFT_OUT: readonly (readonly [RegExp, string])[] = [
   [/(?:^|\/)\.git$/, 'Git'],
-  [/(?:^|\/)(?:\.env[^/]*|\.dev\.vars[^/]*|\.npmrc|\.ssh)$/, 'secrets'],
-  [/^(?!.*node_modules\/).*\.(?:key|p12|pfx)$/, 'a key'],
   [/(?:^|\/)(?:\.aries|\.wrangler\/(?:state|tmp)|node_modules\/\.cache)$/, 'data'],
   [
     /^(?:node_modules\/(?:\.bin\/|\.pnpm\/)?aries(?:@[^/]*)?|aries[-_]\d[^/]*\.(?:tgz|deb))$/,
     'Aries',
   ],
 ]
-const PRIVATE_KEY = /^-----BEGIN [A-Z ]*PRIVATE KEY-----\r?$/m
-/** The file with the variables of a cluster, which may be another one than that of the push. */
-const KEY_VARIABLE = /^(?:export )?ARIES_CLUSTER_KEY=["']?[^\s$"']{16}/m
-const CODE = /\.[cm]?[jt]sx?$/
+/** The reasons to leave a file out that also hold for its other names. */
+const SECRET = ['secrets', 'a key']
 const BUFFER_BYTES = 1024 ** 2
 
 export interface Packed {
@@ -47,9 +45,11 @@ export function pack(settings: ProjectSettings, keys: readonly string[]): Packed
   const isIgnored = ignoreRulesIn(settings.folder)
   const whyLeftOut: WhyLeftOut = (path, isFolder) =>
     isIgnored(path, isFolder) ? IGNORE_FILE : named.get(path)
-  const walk = new Walk(fs.realpathSync(settings.folder), whyLeftOut, keys)
-  walk.addFolder('')
-  const { folder, entries, leftOut } = walk
+  const folder = fs.realpathSync.native(settings.folder)
+  const packages = new SparePackages(folder, settings.projectFile !== undefined)
+  const walk = new Walk(folder, whyLeftOut, new KeySearch(keys), packages)
+  for (const [file, why] of settings.leftOut) if (SECRET.includes(why)) walk.noteSecret(file, why)
+  const { entries, leftOut } = walk.run()
   const config = pathOf(settings.configFile)
   const why = leftOut.find(([path]) => `${config}/`.startsWith(`${path}/`))?.[1]
   if (why) refuse(`${config} would be left out (${why}), but a release needs its configuration`)
@@ -79,87 +79,157 @@ function addFoldersAbove(path: string, entries: Entry[]): void {
 type WhyLeftOut = (path: string, isFolder: boolean) => string | undefined
 
 class Walk {
-  readonly folder: string
-  readonly entries: Entry[] = []
-  readonly leftOut: [path: string, why: string][] = []
+  readonly #folder: string
   readonly #whyLeftOut: WhyLeftOut
-  readonly #keys: readonly string[]
+  readonly #keys: KeySearch
+  readonly #packages: SparePackages
   readonly #buffer = Buffer.allocUnsafe(BUFFER_BYTES)
+  readonly #entries: Entry[] = []
+  readonly #leftOut: [path: string, why: string][] = []
+  /** The spare packages that no file has needed so far. */
+  readonly #spare = new Set<string>()
+  /** Why the targets of links stay out: by path for symbolic links, and by inode for hard links. */
+  readonly #targets = new Map<string, string>()
+  readonly #secretInodes = new Map<string, string>()
+  /** By path, for the project's own files that have several names. */
+  readonly #inodes = new Map<string, string>()
+  #readsMentions = true
   #bytes = 0
 
-  constructor(folder: string, whyLeftOut: WhyLeftOut, keys: readonly string[]) {
-    this.folder = folder
+  constructor(folder: string, whyLeftOut: WhyLeftOut, keys: KeySearch, packages: SparePackages) {
+    this.#folder = folder
     this.#whyLeftOut = whyLeftOut
     this.#keys = keys
+    this.#packages = packages
   }
 
-  addFolder(parent: string): void {
-    const found = fs.readdirSync(join(this.folder, parent), { withFileTypes: true })
+  /** Keeps the secret from travelling under another name. */
+  noteSecret(file: string, why: string): void {
+    if (!fs.existsSync(file)) return
+    const stats = fs.statSync(file, { bigint: true })
+    // Python projects have a folder with the name `.env`.
+    if (stats.isDirectory() && !file.endsWith('.ssh')) return
+    const reason = `${why}, through a link`
+    this.#targets.set(slashed(relative(this.#folder, fs.realpathSync.native(file))), reason)
+    if (stats.size > 0) this.#secretInodes.set(inodeOf(stats), reason)
+  }
+
+  run(): Pick<Packed, 'leftOut'> & { readonly entries: readonly Entry[] } {
+    this.#addFolder('')
+    this.#addPackages((paths) => this.#packages.needed(paths))
+    this.#readsMentions = false
+    this.#addPackages((paths) => this.#packages.alsoNeeded(paths))
+    for (const path of this.#spare) this.#leftOut.push([path, this.#packages.whySpare(path)!])
+    // The target of a link may come before the link, so the links count only now.
+    const gone = new Set<string>()
+    const entries = inOrder(this.#entries).filter(([path, kind, , content]) => {
+      const parent = posix.dirname(path)
+      const why = this.#targets.get(path) ?? this.#secretInodes.get(this.#inodes.get(path) ?? '')
+      if (why !== undefined && !gone.has(parent)) this.#leftOut.push([path, why])
+      if (why !== undefined || gone.has(parent)) gone.add(path)
+      return !gone.has(path) && !(kind === 'link' && this.#isSpare(posix.join(parent, content)))
+    })
+    return { entries, leftOut: inOrder(this.#leftOut) }
+  }
+
+  #addPackages(choose: (paths: readonly string[]) => readonly string[]): void {
+    for (let paths = choose([...this.#spare]); paths.length > 0; paths = choose([...this.#spare])) {
+      for (const path of paths) {
+        this.#spare.delete(path)
+        this.#addFolder(path)
+      }
+    }
+  }
+
+  #isSpare(path: string): boolean {
+    return path !== '.' && (this.#spare.has(path) || this.#isSpare(posix.dirname(path)))
+  }
+
+  #addFolder(parent: string): void {
+    const found = fs.readdirSync(join(this.#folder, parent), { withFileTypes: true })
     if (parent !== '') {
       if (found.some(({ name }) => name === FOLDER_MARK)) {
-        this.leftOut.push([parent, 'releases'])
+        this.#leftOut.push([parent, 'releases'])
         return
       }
-      this.entries.push([parent, 'folder', 0, ''])
+      this.#entries.push([parent, 'folder', 0, ''])
     }
-    for (const each of found.sort((a, b) => (a.name < b.name ? -1 : 1))) {
+    for (const each of found) {
       const path = parent === '' ? each.name : `${parent}/${each.name}`
+      const secret = secretByName(path)
+      if (secret && isOwn(path)) this.noteSecret(join(this.#folder, path), secret)
       const why =
         this.#whyLeftOut(path, each.isDirectory()) ??
+        secret ??
         ALWAYS_LEFT_OUT.find(([rule]) => rule.test(path))?.[1]
-      if (why !== undefined) this.leftOut.push([path, why])
-      else if (each.isDirectory()) this.addFolder(path)
+      if (why !== undefined) this.#leftOut.push([path, why])
+      else if (this.#packages.whySpare(path)) this.#spare.add(path)
+      else if (each.isDirectory()) this.#addFolder(path)
       else if (each.isSymbolicLink()) this.#addLink(path)
       else if (each.isFile()) this.#addFile(path)
-      else this.leftOut.push([path, 'no regular file'])
-      checkLimits(this.entries.length, this.#bytes)
+      else this.#leftOut.push([path, 'no regular file'])
+      checkLimits(this.#entries.length, this.#bytes)
     }
   }
 
   #addLink(path: string): void {
-    const link = join(this.folder, path)
+    const link = join(this.#folder, path)
     const target = fs.existsSync(link)
-      ? fs.realpathSync(link)
+      ? fs.realpathSync.native(link)
       : resolve(dirname(link), fs.readlinkSync(link))
-    if (!isWithin(this.folder, target)) {
+    if (!isWithin(this.#folder, target)) {
       const todo = `copy the files into the project, or list the link in ${IGNORE_FILE}`
       refuse(`the link ${path} leads out of the project, to ${target}; ${todo}`)
     }
-    this.entries.push([path, 'link', 0, slashed(relative(dirname(link), target)) || '.'])
+    if (isOwn(path)) this.#packages.readText(slashed(relative(this.#folder, target)))
+    this.#entries.push([path, 'link', 0, slashed(relative(dirname(link), target)) || '.'])
   }
 
   #addFile(path: string): void {
-    const file = fs.openSync(`${this.folder}/${path}`, 'r')
+    const file = fs.openSync(`${this.#folder}/${path}`, 'r')
     try {
-      const { size, mode } = fs.fstatSync(file)
-      checkLimits(this.entries.length, this.#bytes + size)
+      const { size, mode, nlink } = fs.fstatSync(file)
+      checkLimits(this.#entries.length, this.#bytes + size)
       const hash = createHash('sha256')
+      const hasKey = this.#keys.inFile(path)
+      let chunk = this.#buffer.subarray(0, 0)
       let bytes = 0
       while (bytes < size) {
-        const chunk = this.#buffer.subarray(0, fs.readSync(file, this.#buffer))
+        chunk = this.#buffer.subarray(0, fs.readSync(file, this.#buffer))
         if (chunk.length === 0) break
-        if (bytes === 0 && this.#hasKey(path, chunk)) {
-          this.leftOut.push([path, 'contains a key'])
+        bytes += chunk.length
+        if (hasKey(chunk, bytes >= size)) {
+          this.#leftOut.push([path, 'contains a key'])
           return
         }
         hash.update(chunk)
-        bytes += chunk.length
       }
+      if (this.#readsMentions)
+        this.#packages.readFile(path, chunk.length === bytes ? chunk : undefined)
+      if (nlink > 1 && isOwn(path))
+        this.#inodes.set(path, inodeOf(fs.fstatSync(file, { bigint: true })))
       this.#bytes += bytes
-      this.entries.push([path, mode & 0o100 ? 'program' : 'file', bytes, hash.digest('hex')])
+      this.#entries.push([path, mode & 0o100 ? 'program' : 'file', bytes, hash.digest('hex')])
     } finally {
       fs.closeSync(file)
     }
   }
+}
 
-  /** Packages have keys for their own tests. */
-  #hasKey(path: string, start: Buffer): boolean {
-    if (path.includes('node_modules/')) return false
-    if (this.#keys.some((key) => start.includes(key))) return true
-    if (CODE.test(path) || !start.includes('KEY')) return false
-    const text = start.toString('latin1')
-    return PRIVATE_KEY.test(text) || KEY_VARIABLE.test(text)
-  }
+function isOwn(path: string): boolean {
+  return !path.includes('node_modules/')
+}
+
+function inodeOf({ dev, ino }: fs.BigIntStats): string {
+  return `${dev} ${ino}`
+}
+
+/** By name in each folder, with the contents of a folder right behind it. */
+function inOrder<T extends readonly [path: string, ...unknown[]]>(list: readonly T[]): T[] {
+  return list
+    .map((each) => ({ each, key: each[0].replaceAll('/', '\0') }))
+    .sort((a, b) => (a.key < b.key ? -1 : 1))
+    .map(({ each }) => each)
 }
 
 /** The ignore file has the syntax of `.gitignore`, in which the path of a folder ends with a slash. */

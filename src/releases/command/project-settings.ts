@@ -5,6 +5,9 @@ import { z } from 'zod'
 import { ConfigDocument } from '../../config/document.ts'
 import { validate } from '../../config/issues.ts'
 import { linkedPathsOf, pushSchema } from '../../config/schema/push.ts'
+import { environmentFile } from '../../config/environment.ts'
+import { namedProjectFile, PROJECT_SETTING } from '../../config/project.ts'
+import { loadPlatform } from '../../config/project-platform.ts'
 import { interpolate } from '../../config/text/interpolate.ts'
 import { type KeyPath, Problems } from '../../config/text/problems.ts'
 import { refuse } from '../shared/manifest.ts'
@@ -13,6 +16,7 @@ import { projectFolderOf } from '../shared/project-folder.ts'
 /** The settings that name a part of the project. */
 const PARTS =
   /^(?:map|cloudflare|jobs\.folders\.\d+|(?:routes|listeners|classes|schedules)\.[^.]+\.(?:task|worker|files?|tryFiles))$/
+const SERVED = /^routes\.\d+\.(?:files|tryFiles)$/
 const PRIVATE_KEYS = /^keyFile$|^(?:certificate|.*\.tls|.*\.certificates\.\d+)\.key$/
 const SECRETS = /^key(?:\.\d+)?$|^admin\.password$|\.(?:sticky\.secret|externalAccount\.key)$/
 const URL_PASSWORD = /^[a-z][\w+]*:\/\/(?:[^/:@]*:([^/]*)@|.*[?&](?:ssl)?password=([^&]*))/
@@ -21,6 +25,10 @@ export interface ProjectSettings {
   readonly folder: string
   readonly configFile: string
   readonly mapFile: string | undefined
+  /** The wrangler file of a Cloudflare project. */
+  readonly projectFile: string | undefined
+  /** Absolute paths. The folder of the whole project does not count. */
+  readonly servedFolders: readonly string[]
   /** By absolute path: why a file or folder stays out of the release. */
   readonly leftOut: ReadonlyMap<string, string>
   /** `push.linkedFolders`. */
@@ -41,8 +49,10 @@ export async function readProjectSettings(configFile: string): Promise<ProjectSe
   const absolute = (path: string): string =>
     resolve(dirname(configFile), interpolate(path, process.env).text)
   const leftOut = new Map<string, string>()
+  const served: string[] = []
   for (const [path, text] of textsIn(document.data)) {
     const name = path.join('.')
+    if (SERVED.test(name)) served.push(absolute(text))
     // What is left without the variables. A default counts.
     const literal = interpolate(text, {}).text.trim()
     const [, inUser, inQuery] = URL_PASSWORD.exec(literal) ?? []
@@ -63,10 +73,19 @@ export async function readProjectSettings(configFile: string): Promise<ProjectSe
   const linked = linkedPathsOf(push?.linkedFolders ?? [])
   for (const path of dataOf(document, folder, absolute)) leftOut.set(path, 'data')
   for (const path of linked) leftOut.set(join(folder, path), 'a linked folder')
+  const variables = environmentFile()
+  if (variables) leftOut.set(variables, 'secrets')
+  const named = document.setting(PROJECT_SETTING)
+  const projectFile =
+    typeof named === 'string' ? namedProjectFile(absolute(named), configFile) : undefined
+  if (projectFile)
+    served.push(...(await (await loadPlatform()).servedFolders(projectFile, process.env)))
   const map = document.setting('map')
   return {
     folder,
     configFile,
+    projectFile,
+    servedFolders: served.filter((each) => !isWithin(each, folder)),
     mapFile: absolute(typeof map === 'string' ? map : './cluster.yaml'),
     leftOut,
     linked,

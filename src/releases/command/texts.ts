@@ -7,7 +7,7 @@ import type { Packed } from './pack.ts'
 
 const NAMED_MAX = 5
 /** Reasons to leave a file out that surprise nobody. */
-const EXPECTED = ['Git', 'Aries', '.ariesignore']
+const EXPECTED = ['Git', 'Aries', 'a tool', '.ariesignore']
 
 type ByMember = ReadonlyMap<{ readonly id: string }, Findings>
 
@@ -29,7 +29,10 @@ export function sizeText({ release, manifest: { entries } }: Packed): string {
 /** Names what the user may miss on the machines. */
 export function leftOutLines({ leftOut }: Packed): string[] {
   const names = leftOut
-    .filter(([path, why]) => !EXPECTED.includes(why) && !path.includes('node_modules/'))
+    .filter(
+      ([path, why]) =>
+        why === 'contains a key' || (!EXPECTED.includes(why) && !path.includes('node_modules/')),
+    )
     .sort(([, a], [, b]) => Number(b === 'data') - Number(a === 'data'))
     .map(([path, why]) => `${path} (${why})`)
   return listLines('left out', names)
