@@ -72,7 +72,7 @@ function ofGuide(file: string): string {
   const { username, host, pathname } = new URL(postgres.url)
   return code
     .replaceAll('10.0.0.', '10.77.0.')
-    .replace(/aries:(\S+)@db.internal\/aries/, `${username}:$1@${host}${pathname}`)
+    .replace('aries@db.internal/aries', `${username}@${host}${pathname}`)
 }
 
 let key = ''
