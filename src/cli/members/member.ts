@@ -21,7 +21,7 @@ import { takeConfig } from './given-config.ts'
 import { type AddressOptions, ownAddressOf } from './own-address.ts'
 import { acceptsReleases, releasesCode } from './releases.ts'
 import { restartProcess } from './self-restart.ts'
-import { notifyServiceManager } from './service-manager.ts'
+import { notifyServiceManager, withoutStartLimit } from './service-manager.ts'
 
 /** Stop reason when the whole cluster stops, so that workers have no node to move to. */
 export const CLUSTER_STOPS = 'cluster-stops'
@@ -138,7 +138,7 @@ async function followReleases(role: 'front' | 'node', options: MemberOptions) {
   const { id, lastConfig, ports } = options
   const lastFolder = lastConfig?.releases?.folder
   if (lastConfig ? !lastFolder : !(await acceptsReleases(configFileOf(options)))) return undefined
-  return (await (await releasesCode()).machine()).startFollower({
+  const starting = (await (await releasesCode()).machine()).startFollower({
     id,
     role,
     source: { file: configFileOf(options), ...mapFileOf(options) },
@@ -148,6 +148,8 @@ async function followReleases(role: 'front' | 'node', options: MemberOptions) {
     // `systemctl start` must return, so that the first push can follow.
     onWaiting: notifyServiceManager,
   })
+  // The member may have to fetch a large release over a slow line.
+  return withoutStartLimit(starting)
 }
 
 async function notifyWhenReady({ serving }: Running, log: Logger): Promise<void> {
