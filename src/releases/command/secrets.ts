@@ -40,14 +40,17 @@ export class KeySearch {
   inFile(path: string): (chunk: Buffer, isLast: boolean) => boolean {
     // Packages, code and programs have keys for their own tests.
     let mayHaveExamples = path.includes('node_modules/') || CODE.test(path)
-    let before: Buffer | undefined
+    let end = Buffer.alloc(0)
     return (chunk, isLast) => {
-      const isFirst = before === undefined
+      const before = end
+      const isFirst = before.length === 0
       mayHaveExamples ||= isFirst && PROGRAMS.includes(chunk.toString('hex', 0, 4))
-      const bytes = before ? Buffer.concat([before, chunk]) : chunk
-      if (!isLast) before = Buffer.from(bytes.subarray(-OVERLAP_BYTES))
-      if (this.#clusterKeys.some((key) => bytes.includes(key))) return true
-      if (mayHaveExamples || !HINTS.some((hint) => bytes.includes(hint))) return false
+      if (!isLast) end = Buffer.from(chunk.subarray(-OVERLAP_BYTES))
+      const seam = isFirst ? before : Buffer.concat([before, chunk.subarray(0, OVERLAP_BYTES)])
+      const has = (bytes: Buffer): boolean => chunk.includes(bytes) || seam.includes(bytes)
+      if (this.#clusterKeys.some(has)) return true
+      if (mayHaveExamples || !HINTS.some(has)) return false
+      const bytes = Buffer.concat([before, chunk])
       // Without its zero bytes, UTF-16 reads like ASCII, also where a shell has appended it to UTF-8.
       const ascii = bytes.toString('latin1').replaceAll('\0', '').replace(BYTE_ORDER_MARK, '\n')
       // A later chunk begins in the middle of a line.
