@@ -114,7 +114,7 @@ class Walk {
     if (stats.size > 0) this.#secretInodes.set(inodeOf(stats), reason)
   }
 
-  run(): Pick<Packed, 'leftOut'> & { readonly entries: readonly Entry[] } {
+  run(): Pick<Packed, 'leftOut'> & { readonly entries: Entry[] } {
     this.#addFolder('')
     this.#addPackages((paths) => this.#packages.needed(paths))
     this.#readsMentions = false
