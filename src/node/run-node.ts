@@ -66,6 +66,7 @@ class RunningNode implements Running {
   readonly #stopped = Promise.withResolvers<number | typeof RESTART>()
   serving: Promise<void> = Promise.resolve()
   #stopping = false
+  #wasRefused = false
 
   constructor(member: ProcessMember, init: RunningNodeInit) {
     this.#member = member
@@ -223,8 +224,12 @@ class RunningNode implements Running {
         // The store knows a node by its place in the map, which all members have.
         self: config.map.nodes.find((declared) => declared.id === id) ?? entry,
         leaseMs: config.host.leaseMs,
+        wasRefused: this.#wasRefused,
       },
-    )
+    ).catch((error: unknown) => {
+      this.#wasRefused ||= toAriesError(error).code === 'ARIES_E_STORE_OTHER'
+      throw error
+    })
     await register()
   }
 }

@@ -1,5 +1,7 @@
 /** Which store a node may use. */
 
+import { once } from 'node:events'
+import { type AddressInfo, createServer } from 'node:net'
 import t from 'tap'
 import type { Logger } from '../../src/base/log.ts'
 import type { World } from '../../src/base/world.ts'
@@ -67,7 +69,7 @@ t.test('nodes that start at the same time do not warn of each other', async (t) 
     await store.register('n2', LEASE_MS)
     return notes
   }
-  await enter(store, mapOf('shop'), 'n1', {}, warn)
+  await enter(store, mapOf('shop'), 'n1', { n2: 1 }, warn)
   t.strictSame(warnings, [])
   await t.rejects(enter(store, mapOf('shop', 8_200), 'n1', {}, warn))
   t.match(warnings, [/^unknown nodes use the store/])
@@ -102,6 +104,38 @@ t.test('refuses another cluster of the same name', async (t) => {
   t.pass('nodes that have moved are heard')
   await store.leave('n1', 1)
   await enter(store, mapOf('demo', 8_200), 'n1')
+})
+
+t.test(
+  'a node that returns enters at once, unless a peer runs that gossip does not hear',
+  async (t) => {
+    const store = await storeOf(t)
+    const peer = createServer((socket) => socket.destroy()).listen(0, '127.0.0.1')
+    await once(peer, 'listening')
+    const map = mapOf('demo', (peer.address() as AddressInfo).port - 2)
+    for (const id of ['n1', 'n2'] as const) await enter(store, map, id)
+    for (const id of ['n1', 'n2']) await store.register(id, LEASE_MS)
+    const refused = { code: 'ARIES_E_STORE_OTHER' }
+    await t.rejects(enter(store, map, 'n1'), refused, 'n2 has another key')
+    peer.close()
+    await t.resolves(enter(store, map, 'n1'), 'n2 has crashed, or is cut off')
+    await store.note('network n1', 'another container', (await store.notes()).get('network n1'))
+    await t.rejects(enter(store, map, 'n1'), refused, 'a copy has the same host names')
+  },
+)
+
+t.test('a node that was refused does not enter between two leases of the others', async (t) => {
+  const store = await storeOf(t)
+  await enter(store, mapOf('demo'), 'n2')
+  await store.register('n2', LEASE_MS)
+  const world = hastyWorld()
+  const nodes = store.nodes.bind(store)
+  store.nodes = async () => (world.clock.nowMs() < 1_000 ? [] : nodes())
+  const gossip = { selfId: 'n1', member: () => undefined }
+  const map = mapOf('demo')
+  const terms = { map, self: map.nodes[0]!, leaseMs: 1, wasRefused: true }
+  const log = { warn: () => {} } as unknown as Logger
+  await t.rejects(enterStore({ store, gossip, log, world }, terms), { code: 'ARIES_E_STORE_OTHER' })
 })
 
 t.test('takes a store without a name only if all its nodes are known', async (t) => {

@@ -1,8 +1,10 @@
 /** A store belongs to one cluster, whose name it has. Another cluster would take over its workers. */
+import { readFileSync, readlinkSync } from 'node:fs'
 import { hostname } from 'node:os'
 import { crc32 } from 'node:zlib'
 import { isLoopback } from '../../base/address.ts'
 import { AriesError, toAriesError } from '../../base/errors.ts'
+import { connectProblem } from '../../base/listen.ts'
 import type { Logger } from '../../base/log.ts'
 import { sleep, type World } from '../../base/world.ts'
 import type { ClusterMap, NodeEntry } from '../../config/schema.ts'
@@ -16,6 +18,9 @@ const CLUSTER = 'cluster'
 const ID = 'id'
 /** How long gossip may take to find the nodes that run, beyond the leases of those that do not. */
 const HEARD_MS = 5_000
+/** A node that was refused enters when no unknown node has had a lease for so long. */
+const QUIET_MS = 3_000
+const CONNECT_TIMEOUT_MS = 1_000
 const POLL_MS = 100
 
 /** The cluster that owns the store. Undefined: none, or an older version did not record it. */
@@ -52,60 +57,96 @@ export async function activeNodes(store: Store): Promise<NodeRecord[]> {
   )
 }
 
+interface EntryDeps {
+  readonly store: Store
+  readonly gossip: Pick<Membership, 'member' | 'selfId'>
+  readonly log: Logger
+  readonly world: World
+}
+
+interface EntryTerms {
+  readonly map: ClusterMap
+  readonly self: NodeEntry
+  readonly leaseMs: number
+  /** An earlier attempt was refused, so the store may be in use although its leases have just ended. */
+  readonly wasRefused?: boolean
+}
+
 /**
  * Resolves when the node `self` may register: the store belongs to its cluster, or to none and is
  * assigned to its cluster now. Otherwise it throws `ARIES_E_STORE_OTHER`.
  *
- * Clusters that were made from one template share a name. So at least one of the nodes that are
- * active in the store must be at the address in the map or be reachable by gossip. If the store has
- * no name, all of them must. Nodes that are gone are waited for until their leases end.
+ * Clusters that were made from one template share their name, and in containers also the names of their hosts. Only the
+ * key tells them apart, and nothing that is derived from the key may be in the store. So gossip must hear at least one of
+ * the nodes that are active in the store, or all of them if the store has no name. Nodes that are gone are waited for until
+ * their leases end, unless this node `isReturning`.
  */
-export async function enterStore(
-  deps: {
-    store: Store
-    gossip: Pick<Membership, 'member' | 'selfId'>
-    log: Logger
-    world: World
-  },
-  { map, self, leaseMs }: { map: ClusterMap; self: NodeEntry; leaseMs: number },
-): Promise<void> {
+export async function enterStore(deps: EntryDeps, terms: EntryTerms): Promise<void> {
   const { store, gossip, log, world } = deps
+  const { map, self, leaseMs, wasRefused = false } = terms
   const heardMs = world.clock.nowMs() + HEARD_MS
-  const declared = new Map([...map.nodes, self].map((node) => [node.id, placeOf(node)]))
-  for (let hasWarned = false; ; ) {
+  let quietSinceMs: number | undefined
+  for (let hasWarned = false; ; await sleep(world.clock, POLL_MS)) {
     // A node writes its notes before it registers, so these notes have every node that was read.
     const active = await activeNodes(store)
     const notes = await store.notes()
     const owner = clusterOf(notes)
     if (owner !== undefined && owner !== map.cluster)
       throw belongsToAnother(store, map.cluster, owner)
-    const unknown = active.filter((node) => {
-      const place = notes.get(placeNote(node.id))
-      return (place === undefined || place !== declared.get(node.id)) && !isHeard(gossip, node)
-    })
-    const isOurs = owner !== undefined && unknown.length < active.length
-    if (unknown.length === 0 || isOurs) {
-      if (owner !== undefined || (await give(store, map.cluster, undefined))) {
-        const place = placeNote(self.id)
-        await store.note(place, placeOf(self), notes.get(place))
-        return
+    const unknown = active.filter((node) => !isHeard(gossip, node))
+    const isOurs =
+      owner !== undefined &&
+      (unknown.length < active.length || (await isReturning(gossip, terms, unknown, notes)))
+    if (!isOurs && unknown.length > 0) {
+      quietSinceMs = undefined
+      const ids = unknown.map(({ id }) => id).join(', ')
+      if (world.clock.nowMs() >= heardMs + leaseMs) throw usedByUnknown(store, map.cluster, ids)
+      if (!hasWarned && world.clock.nowMs() >= heardMs) {
+        hasWarned = true
+        log.warn(
+          { nodes: ids },
+          'unknown nodes use the store; this node waits for their leases to end before it starts; check that no other cluster has the same store',
+        )
       }
       continue
     }
-    const ids = unknown.map(({ id }) => id).join(', ')
-    if (world.clock.nowMs() >= heardMs + leaseMs) throw usedByUnknown(store, map.cluster, ids)
-    if (!hasWarned && world.clock.nowMs() >= heardMs) {
-      hasWarned = true
-      log.warn(
-        { nodes: ids },
-        'unknown nodes use the store; this node waits for their leases to end before it starts; check that no other cluster has the same store',
-      )
-    }
-    await sleep(world.clock, POLL_MS)
+    // After an outage of the store, the nodes of the other cluster need a moment to renew their leases.
+    quietSinceMs ??= world.clock.nowMs()
+    if (wasRefused && !isOurs && world.clock.nowMs() < quietSinceMs + QUIET_MS) continue
+    if (owner === undefined && !(await give(store, map.cluster, undefined))) continue
+    const own = { [placeNote(self.id)]: placeOf(self), [networkNote(self.id)]: ownNetwork() }
+    for (const [name, text] of Object.entries(own))
+      if (notes.get(name) !== text) await store.note(name, text, notes.get(name))
+    return
   }
 }
 
-function isHeard(gossip: Pick<Membership, 'member' | 'selfId'>, node: NodeRecord): boolean {
+/**
+ * Whether this node was the last to use the store under its id, and the `unknown` nodes are peers that have crashed or are
+ * cut off. A peer that accepts connections and that gossip does not hear has another key.
+ */
+async function isReturning(
+  gossip: EntryDeps['gossip'],
+  { map, self }: EntryTerms,
+  unknown: readonly NodeRecord[],
+  notes: ReadonlyMap<string, string>,
+): Promise<boolean> {
+  const isInPlace = (node: NodeEntry): boolean => notes.get(placeNote(node.id)) === placeOf(node)
+  if (!isInPlace(self) || notes.get(networkNote(self.id)) !== ownNetwork()) return false
+  const declared = [...map.nodes, self].filter(
+    (node) => isInPlace(node) && unknown.some(({ id }) => id === node.id),
+  )
+  const silent = declared.filter(({ id }) => {
+    const member = gossip.member(id)
+    return id !== self.id && !(member && isSeen(member))
+  })
+  const problems = await Promise.all(
+    silent.map(({ host, data }) => connectProblem({ host, port: data }, CONNECT_TIMEOUT_MS)),
+  )
+  return declared.length > 0 && !problems.includes(undefined)
+}
+
+function isHeard(gossip: EntryDeps['gossip'], node: NodeRecord): boolean {
   const member = gossip.member(node.id)
   const self = gossip.member(gossip.selfId)
   return (
@@ -118,6 +159,20 @@ function isHeard(gossip: Pick<Membership, 'member' | 'selfId'>, node: NodeRecord
 
 function placeNote(node: string): string {
   return `node ${node}`
+}
+
+function networkNote(node: string): string {
+  return `network ${node}`
+}
+
+/** Names the network of this machine or container. In one network, only one process can have the ports of a node. */
+function ownNetwork(): string {
+  try {
+    const boot = readFileSync('/proc/sys/kernel/random/boot_id', 'utf8').trim()
+    return `${boot} ${readlinkSync('/proc/self/ns/net')}`
+  } catch {
+    return hostname()
+  }
 }
 
 /** A loopback address is a different place on each machine. */
@@ -135,6 +190,6 @@ function belongsToAnother(store: Store, cluster: string, owner: string): AriesEr
 function usedByUnknown(store: Store, cluster: string, ids: string): AriesError {
   return new AriesError(
     'ARIES_E_STORE_OTHER',
-    `${store.description} is used by ${ids}, which this cluster "${cluster}" cannot reach; they may belong to another cluster, with the same name or an older version of Aries. Give each cluster its own name and store`,
+    `${store.description} is used by ${ids}, which this cluster "${cluster}" cannot reach; they may belong to another cluster, with the same name or an older version of Aries. Give each cluster its own name and store. If they belong to this cluster, check that they have the same key, and that gossip reaches them`,
   )
 }
