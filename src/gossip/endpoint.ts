@@ -77,6 +77,11 @@ export class Endpoint {
     return outcome
   }
 
+  /** See `Envelope.isMisdelivered`. */
+  isMisdelivered(datagram: Buffer, from: string): boolean {
+    return this.#envelope.isMisdelivered(datagram, from)
+  }
+
   setKeys(keys: readonly string[]): void {
     this.#envelope.setKeys(keys)
     const ids = new Set(keys.map(keyId))

@@ -208,6 +208,17 @@ export class Envelope {
     return { boot, current, keyId, mapEpoch, mapHash, answerBytesMax, payload }
   }
 
+  /**
+   * Whether a datagram that `open` has refused names a key of this member, and another sender than `from` or another
+   * receiver. That happens when an address has passed from one member to another, as between containers.
+   */
+  isMisdelivered(datagram: Buffer, from: string): boolean {
+    if (from === this.#self.id) return true
+    const header = readHeader(datagram)?.header
+    if (header === undefined || !this.#keys.has(header.keyId)) return false
+    return header.from !== from || (header.toBoot !== 0 && header.toBoot !== this.#self.boot)
+  }
+
   #openBody(
     header: Header,
     headerBytes: number,

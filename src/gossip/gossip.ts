@@ -325,6 +325,7 @@ export class Gossip implements GossipDriver {
       return true
     }
     this.counts.refused++
+    if (this.#endpoint.isMisdelivered(bytes, id)) return false
     this.#refused.set(id, { count: (this.#refused.get(id)?.count ?? 0) + 1, atMs: nowMs })
     this.#warnOfRefused(id)
     return false

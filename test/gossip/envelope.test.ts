@@ -102,6 +102,16 @@ t.test('does not open packets with another key or none', async (t) => {
   t.equal(receiver().open(sender({ key: '' }).seal('n2', 200, PAYLOAD), 'n1'), undefined)
 })
 
+t.test('tells a packet that has reached a reused address from another key', async (t) => {
+  const toN3 = sender().seal('n3', 300, PAYLOAD)
+  t.ok(receiver().isMisdelivered(toN3, 'n1'), 'the receiver has the old address of n3')
+  t.ok(sender().isMisdelivered(sender().seal('n3', 0, PAYLOAD), 'n1'), 'the sender has it')
+  const fromN4 = sender({ selfId: 'n4' }).seal('n2', 0, PAYLOAD)
+  t.ok(receiver().isMisdelivered(fromN4, 'n1'), 'the sender has the old address of n1')
+  t.notOk(receiver({ key: 'other' }).isMisdelivered(toN3, 'n1'))
+  t.notOk(receiver({ cluster: 'other' }).isMisdelivered(sender().seal('n2', 0, PAYLOAD), 'n1'))
+})
+
 t.test('packets are encrypted, and never equal', async (t) => {
   const from = sender()
   const [first, second] = [from.seal('n2', 200, PAYLOAD), from.seal('n2', 200, PAYLOAD)]
