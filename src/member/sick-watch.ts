@@ -98,7 +98,7 @@ export class SickWatch {
 
   #pathNote(node: string): string {
     const { words } = this.checkup.badPaths.get(node)!
-    return `the path between ${this.#init.id} and ${node} is bad: ${words}; check the network between their machines`
+    return `the path between ${this.#init.id} and ${node} is bad: ${words}; check whether a CPU limit throttles one of them, and check the network between their machines`
   }
 
   #logPaths(): void {
