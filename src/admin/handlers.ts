@@ -50,6 +50,8 @@ export interface HandlerDeps {
   readonly overview?: () => FrontOverview
   /** Only on a front: brings the notes up to date that need the file system. It waits for a second at most. */
   readonly refreshStatus?: () => Promise<void>
+  /** Only on a node: why its code has not loaded. Empty: it has. */
+  readonly checkCode?: () => readonly string[]
   /** Only on a front: replaces it with a new process and resolves with that process's pid. */
   readonly replace?: () => Promise<number>
   /** Only on a front: adds responses that a replaced process has cut to its metrics. */
@@ -90,6 +92,7 @@ export function handlersOf(
     countCutResponses,
     addresses,
     refreshStatus,
+    checkCode,
     releases,
   }: HandlerDeps,
   { terms, canReadState }: HandlerInit,
@@ -128,9 +131,11 @@ export function handlersOf(
       return new RawAnswer(body, PAGE_HEADERS)
     },
     health: () => ({ status: 'ok' }),
-    ready: () => {
-      const { ready, notes: problems, isWarmingUp } = view.self
-      const notes = isWarmingUp ? [...problems, 'it is warming up'] : problems
+    ready: ({ needsCode }) => {
+      const { ready: canServe, notes: problems, isWarmingUp } = view.self
+      const codeNotes = (needsCode && checkCode?.()) || []
+      const ready = canServe && codeNotes.length === 0
+      const notes = [...problems, ...codeNotes, ...(isWarmingUp ? ['it is warming up'] : [])]
       return jsonAnswer({ ready, notes }, ready ? 200 : 503)
     },
     metrics: async () =>

@@ -118,8 +118,11 @@ export const OPERATIONS = {
     http: 'GET /readyz',
     place: 'member',
     does: 'Readiness check: the configuration is loaded, the store is reachable, all processes run, and the member is not draining.',
+    query:
+      '`code`: a node must also have loaded the modules of all its workers and tasks. This stops a rollout of code that does not load. Fronts ignore the parameter.',
     answers: answer<ReadyInfo>('200 if ready; otherwise 503 with the same body and the reasons.'),
     errors: [],
+    params: ({ query }) => ({ needsCode: query.has('code') }),
   }),
   metrics: operation({
     http: 'GET /metrics',

@@ -70,6 +70,7 @@ export function createAdminServer<Figures>(
     | 'countCutResponses'
     | 'addresses'
     | 'refreshStatus'
+    | 'checkCode'
   > &
     Pick<ServingMember, 'code' | 'traffic'> & {
       readonly status: () => NodeStatusInfo

@@ -278,6 +278,11 @@ export class Node {
     })
   }
 
+  /** Why the code of this node has not loaded. Empty: it has. */
+  checkCode(): string[] {
+    return this.#parts.children.checkCode()
+  }
+
   /** The pushed releases that its processes run. */
   code(): NodeCode {
     const { children, deploy, jobs, newerCode } = this.#parts

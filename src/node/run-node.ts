@@ -78,6 +78,7 @@ class RunningNode implements Running {
     this.#node = this.#makeNode()
     this.#admin = createAdminServer(member, init.log, {
       status: () => this.#node.status(),
+      checkCode: () => this.#node.checkCode(),
       code: () => this.#node.code(),
       metrics: NODE_METRICS,
       figures: () => this.#node.figures(),

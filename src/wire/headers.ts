@@ -59,6 +59,8 @@ export const HEADER = {
    * and may be sent again.
    */
   fault: 'aries-fault',
+  /** From a pool, beside `fault`: the module of the task does not load there, so the task has not begun. */
+  unloaded: 'aries-unloaded',
   /** To the front, when it opens a link: the number of threads. Each thread has its own link. */
   threads: 'aries-threads',
   /** To the front: the name of the link that it opens. To a pool: the name of a link that was lost. */

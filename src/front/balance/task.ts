@@ -177,8 +177,8 @@ export class TaskPicker extends BalancedPicker {
     return 'no node can run tasks at the moment; `aries status` shows the state of the nodes'
   }
 
-  /** A pool with a full queue has not begun the task, so any method is safe to repeat. */
-  protected refusal({ fault }: AttemptOutcome): Refusal | undefined {
-    return fault === 'ARIES_E_OVERLOADED' ? 'not-begun' : undefined
+  /** A pool with a full queue, or whose module does not load, has not begun the task, so any method is safe to repeat. */
+  protected refusal({ fault, isUnloaded }: AttemptOutcome): Refusal | undefined {
+    return fault === 'ARIES_E_OVERLOADED' || isUnloaded ? 'not-begun' : undefined
   }
 }

@@ -503,7 +503,19 @@ export class Attempt implements UpstreamUser, PoolWaiter {
       status === 429 || status === 503 ? response.fields.get('retry-after') : undefined
     const isCall = this.#head.carriesMessages && status === 200
     const grpcStatus = isCall ? (response.fields.get('grpc-status') ?? '') : undefined
-    const outcome = { target, status, waitedMs, owner, fault, load, called, retryAfter, grpcStatus }
+    const isUnloaded = fault !== undefined && response.fields.get(HEADER.unloaded) !== undefined
+    const outcome = {
+      target,
+      status,
+      waitedMs,
+      owner,
+      fault,
+      load,
+      called,
+      isUnloaded,
+      retryAfter,
+      grpcStatus,
+    }
     this.#sample?.end(cachedNowMs(), status >= 500)
     const refusal = this.#exchange.responded(this, outcome)
     if (refusal === 'unknown') return refusal

@@ -217,8 +217,9 @@ export class TaskRun implements TaskContext {
     this.note(thrown, 'task failed')
     const error = toAriesError(thrown, 'ARIES_E_TASK_FAILED')
     this.#countFailure(error)
+    const headers = thrown instanceof UnloadedError ? { [HEADER.unloaded]: '1' } : {}
     if (this.#http.answered) this.#http.destroy()
-    else sendError(this.#http, this.node, error)
+    else sendError(this.#http, this.node, error, headers)
     this.#responseOver()
   }
 

@@ -47,6 +47,8 @@ const RESOLVE_TIMEOUT_MS = 5_000
 const REOPENED_MAX = 1_000
 /** How soon `resolve` tries again while the owner is not settled. */
 const RESOLVE_RETRY_MS = 25
+/** A class that does not load on so many nodes probably loads nowhere. */
+const LOAD_ERRORS_MAX = 3
 
 export interface OwnershipDeps {
   readonly store: Store
@@ -195,6 +197,7 @@ export class Ownership {
     const search: Search = {
       refused: new Map(),
       tooOld: new Map(),
+      loadErrors: [],
       unregisteredSinceMs: new Map(),
       ...how,
     }
@@ -287,6 +290,7 @@ export class Ownership {
     await this.#deps.placer.prepare(id)
     const decision = this.#decide(id, record, search, handOver !== undefined)
     if (decision.chosen === undefined) {
+      if (search.loadErrors[0]) throw search.loadErrors[0]
       if (isExcludedByOperator(decision)) {
         if (isAtPerNodeMax(decision))
           limitReached(
@@ -320,7 +324,12 @@ export class Ownership {
       return owner
     } catch (error) {
       if (isClassOlder(error)) search.tooOld.set(decision.chosen, error)
-      throw error
+      if (!(error instanceof AriesError) || error.code !== 'ARIES_E_WORKER_FAILED') throw error
+      // A node loads the class before it claims the worker. After a claim, the worker itself has failed.
+      const isClaimed = (await this.#deps.store.owner(id))?.epoch !== record?.epoch
+      if (isClaimed || search.loadErrors.push(error) >= LOAD_ERRORS_MAX) throw error
+      // In a rollout that has stopped, the other nodes have code that loads.
+      return this.#place(id, record, search, handOver)
     }
   }
 

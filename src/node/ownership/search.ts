@@ -7,6 +7,8 @@ export interface Search {
   readonly refused: Map<string, string>
   /** Those of them whose class is too old for the state. */
   readonly tooOld: Map<string, AriesError>
+  /** The errors of those at which the class does not load. */
+  readonly loadErrors: AriesError[]
   /** Since when the owner reports that it is not registered, by incarnation. */
   readonly unregisteredSinceMs: Map<number, number>
   /** See `OpenOrder`. */

@@ -15,6 +15,7 @@ import type { CodeStart } from '../../config/schema/push.ts'
 import type { ChildMethods } from '../../host/control/child-ipc.ts'
 import type { ResponseQuery } from '../../wire/rpc.ts'
 import type { StartDeps } from './code-images.ts'
+import { LoadOutcome } from './load-outcome.ts'
 
 /** A start takes half a second on an idle machine, and much longer on a busy or swapping one. */
 export const READY_TIMEOUT_MS = 60_000
@@ -246,6 +247,7 @@ export abstract class ServerProcess<Methods extends ChildMethods> extends Child<
   readonly generation: number
   /** Why modules of authors do not load in the process. */
   unloaded: readonly string[] = []
+  readonly loadOutcome: LoadOutcome
   /** The process is about to end: it gets no new work, and its end is no crash. */
   retiring = false
   readonly #server = this as unknown as Child<ChildMethods>
@@ -258,6 +260,7 @@ export abstract class ServerProcess<Methods extends ChildMethods> extends Child<
     super(deps, { ...init, codeStart: deps.images.releases.codeOf(generation)?.codeStart })
     this.#deps = deps
     this.generation = generation
+    this.loadOutcome = new LoadOutcome(deps)
   }
 
   /** The running responses in its last report. */

@@ -166,6 +166,15 @@ export class Children {
     return new Set([...this.pools.all, ...this.hosts.all].flatMap(({ unloaded }) => unloaded))
   }
 
+  /** Why the current processes have not loaded all modules of authors. Empty: they have, or no process runs. */
+  checkCode(): string[] {
+    const [host, pool] = [this.hosts.current, this.pools.current]
+    return [
+      host?.loadOutcome.check('workers', () => host.load()),
+      pool?.loadOutcome.check('tasks', () => pool.load({ classes: [], threads: 'none' })),
+    ].filter((note) => note !== undefined)
+  }
+
   async start(): Promise<void> {
     await this.#deps.images.bundle(FIRST_GENERATION, this.#started.project)
     await Promise.all([this.pools.start(), this.hosts.start()])

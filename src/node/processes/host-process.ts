@@ -363,7 +363,7 @@ export class HostProcess extends ServerProcess<HostMethods> {
 
   /** Loads every class now. Rejects with the error of the first one that does not load. */
   async load(): Promise<void> {
-    await this.call('load').finally(() => {
+    await this.loadOutcome.follow(this.call('load')).finally(() => {
       this.hasLoaded = true
     })
     this.loopMean.restart()

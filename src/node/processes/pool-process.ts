@@ -65,6 +65,11 @@ export class PoolProcess extends ServerProcess<PoolMethods> {
     })
   }
 
+  /** Loads every task now. Rejects with the error of a task that does not load. */
+  load(params: Parameters<PoolMethods['load']>[0]): Promise<void> {
+    return this.loadOutcome.follow(this.call('load', params))
+  }
+
   protected get reportedResponses(): number {
     return this.stats.requests
   }

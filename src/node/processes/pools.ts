@@ -102,7 +102,7 @@ export class Pools extends Supervisor<PoolMethods, PoolProcess> {
   /** Starts a process with all tasks of the new code, for `replace`. Rejects when one does not load. */
   begin(generation: number): Promise<PoolProcess> {
     return this.startNext(generation, async (pool) => {
-      await pool.call('load', this.#nextLoad)
+      await pool.load(this.#nextLoad)
       if (warmsUp() && !this.#init.mayRest) await pool.call('warm-up')
       this.#keepLoaded(pool)
     })
@@ -118,7 +118,7 @@ export class Pools extends Supervisor<PoolMethods, PoolProcess> {
     this.deps.world.clock.after(RELOAD_MS, () => {
       const hasServed = pool.stats.completed + pool.stats.failed > 0
       if (!pool.isUsable || pool.generation <= this.generation || hasServed) return
-      pool.call('load', this.#nextLoad).then(
+      pool.load(this.#nextLoad).then(
         () => this.#keepLoaded(pool),
         () => undefined,
       )
@@ -197,7 +197,7 @@ export class Pools extends Supervisor<PoolMethods, PoolProcess> {
   protected preload(pool: PoolProcess): Promise<void> | undefined {
     const everywhere = this.#init.warmsUp()
     const loading = pool
-      .call('load', {
+      .load({
         classes: this.#init.classes(),
         threads: everywhere ? 'all' : 'none',
       })
