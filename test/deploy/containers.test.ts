@@ -29,6 +29,9 @@ interface Service {
   readonly command?: readonly string[]
   readonly volumes: readonly string[]
   readonly stop_grace_period: string
+  readonly ports?: readonly string[]
+  readonly environment: Readonly<Record<string, string>>
+  readonly healthcheck: { readonly test: readonly string[] }
 }
 
 t.test('the configuration is valid, and Compose has a service for each member', async (t) => {
@@ -38,8 +41,14 @@ t.test('the configuration is valid, and Compose has a service for each member', 
   t.equal(store, 'postgres://aries:secret@db/aries')
   const compose = readFileSync(join(folder, 'compose.yaml'), 'utf8')
   const { services } = parse(compose, { merge: true }) as { services: Record<string, Service> }
-  const { db, ...members } = services
+  const { db, entry, ...members } = services
   t.ok(db)
+  const published = Object.keys(services).filter((name) => services[name]!.ports)
+  t.strictSame(published, ['entry'], 'a release closes no published port')
+  const entryFile = entry!.environment['ARIES_CONFIG']!.replace('/app', folder)
+  t.ok((await loadConfig(entryFile, { env: {} })).isStandalone)
+  for (const { healthcheck } of Object.values(members))
+    t.match(healthcheck.test.join(), '127.0.0.1:7300/readyz?code')
   for (const { volumes } of Object.values(members)) t.ok(volumes.includes('/tmp'), 'on a disk')
   for (const { command, stop_grace_period: period } of Object.values(members)) {
     t.ok(Number.parseInt(period, 10) * 1_000 >= STOP_MS[command![0] as 'front' | 'node'], period)

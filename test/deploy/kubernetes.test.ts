@@ -30,7 +30,11 @@ interface Manifest {
 interface Kustomization {
   readonly resources: readonly string[]
   readonly images: readonly { readonly name: string }[]
-  readonly configMapGenerator: readonly { readonly name: string; readonly files: string[] }[]
+  readonly configMapGenerator: readonly {
+    readonly name: string
+    readonly files: string[]
+    readonly options?: object
+  }[]
 }
 
 const read = (file: string): string => readFileSync(join(FOLDER, file), 'utf8')
@@ -80,19 +84,21 @@ t.test('the manifests use existing commands, variables, ports and paths', async 
     const portOf = (name: unknown) => ports!.find((port) => port.name === name)?.containerPort
     const probes = [container.startupProbe, container.livenessProbe, container.readinessProbe]
     for (const probe of probes) t.equal(portOf(probe!.httpGet!.port), admin)
-    t.match(
+    t.strictSame(
       probes.map((probe) => probe!.httpGet!.path),
-      ['/healthz', '/healthz', '/readyz'],
+      ['/healthz', '/healthz', workload.kind === 'StatefulSet' ? '/readyz?code' : '/readyz'],
     )
 
     const configFile = env!.find(({ name }) => name === 'ARIES_CONFIG')!.value!
     const mount = volumeMounts!.find(({ mountPath }) => mountPath === dirname(configFile))!
     const volume = podOf(workload).volumes!.find(({ name }) => name === mount.name)!
-    const [{ name, files }] = kustomization.configMapGenerator as [
-      { name: string; files: string[] },
-    ]
-    t.equal(volume.configMap?.name, name)
-    t.ok(files.includes(basename(configFile)))
+    const generators = kustomization.configMapGenerator
+    t.strictSame(
+      volume.projected!.sources!.map(({ configMap }) => configMap!.name),
+      generators.map(({ name }) => name),
+    )
+    const ofRoutes = generators.find(({ files }) => files.includes(basename(configFile)))!
+    t.equal(ofRoutes.options, undefined, 'each revision has its own routes')
     t.ok(kustomization.images.some((each) => each.name === image))
 
     const before = lifecycle!.preStop!.exec!.command!.join(' ')
@@ -143,7 +149,10 @@ t.test(
     })
     t.equal(status, 0, stderr)
     const kinds = parseAllDocuments(stdout).map((document) => (document.toJS() as Manifest).kind)
-    t.strictSame(kinds.toSorted(), ['ConfigMap', ...manifests.map(({ kind }) => kind)].toSorted())
+    t.strictSame(
+      kinds.toSorted(),
+      ['ConfigMap', 'ConfigMap', ...manifests.map(({ kind }) => kind)].toSorted(),
+    )
   },
 )
 

@@ -1,4 +1,5 @@
-# Two fronts, three nodes and PostgreSQL on one machine. `.env` has ARIES_CLUSTER_KEY and PGPASSWORD.
+# Two fronts behind one port, three nodes and PostgreSQL on one machine.
+# `.env` has ARIES_CLUSTER_KEY and PGPASSWORD.
 # See docs/guides/production.md.
 x-member: &member
   build: .
@@ -17,6 +18,18 @@ x-member: &member
   ulimits: { nofile: 524288 }
   # A front finishes its requests (`finishTimeoutMs`, 5 min).
   stop_grace_period: 345s
+  # For `docker compose up --wait`, which then fails at a node whose workers or tasks do not load.
+  healthcheck:
+    test:
+      [
+        CMD,
+        node,
+        -e,
+        "fetch('http://127.0.0.1:7300/readyz?code').then((r) => process.exit(r.ok ? 0 : 1), () => process.exit(1))",
+      ]
+    interval: 5s
+    timeout: 5s
+    start_period: 30s
 
 x-node: &node
   <<: *member
@@ -25,8 +38,15 @@ x-node: &node
   depends_on: { db: { condition: service_healthy } }
 
 services:
-  f1: { <<: *member, command: [front, --id, f1, --supervise], ports: ["8080:8080"] }
-  f2: { <<: *member, command: [front, --id, f2, --supervise], ports: ["8081:8080"] }
+  # A published port closes with its container. So the port belongs to a container that a release does not replace.
+  entry:
+    <<: *member
+    command: [front, --supervise]
+    environment: { ARIES_CONFIG: /app/compose/entry/aries.yaml }
+    ports: ["8080:8080"]
+    depends_on: [f1, f2]
+  f1: { <<: *member, command: [front, --id, f1, --supervise] }
+  f2: { <<: *member, command: [front, --id, f2, --supervise] }
   n1: { <<: *node, command: [node, --id, n1] }
   n2: { <<: *node, command: [node, --id, n2] }
   n3: { <<: *node, command: [node, --id, n3] }

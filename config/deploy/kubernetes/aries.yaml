@@ -1,4 +1,4 @@
-# The configuration of all members. They apply a change when Kubernetes has copied it to the pods.
+# The configuration of all members. A change replaces the pods one after another, like a new image.
 edition: 2
 map: ./cluster.yaml
 key: ${ARIES_CLUSTER_KEY}

@@ -56,11 +56,13 @@ spec:
           readinessProbe:
             httpGet: { path: /readyz, port: admin }
             periodSeconds: 2
+            timeoutSeconds: 5
           lifecycle:
             # New connections still arrive until all machines know that the pod stops.
             preStop: { exec: { command: [sleep, "5"] } }
           resources:
-            requests: { cpu: "1", memory: 256Mi }
+            # The request fits a laptop. For production, request the cores that the front really uses.
+            requests: { cpu: 100m, memory: 256Mi }
             limits: { memory: 1Gi }
           securityContext:
             allowPrivilegeEscalation: false
@@ -71,7 +73,9 @@ spec:
             - { name: data, mountPath: /data }
             - { name: tmp, mountPath: /tmp }
       volumes:
-        - { name: config, configMap: { name: aries-config } }
+        - name: config
+          projected:
+            sources: [{ configMap: { name: aries-config } }, { configMap: { name: aries-cluster } }]
         - { name: data, emptyDir: {} }
         - { name: tmp, emptyDir: {} }
 ---

@@ -5,6 +5,7 @@ resources: [fronts.yaml, nodes.yaml]
 # The image of your project.
 images: [{ name: aries-project, newName: aries-project, newTag: latest }]
 configMapGenerator:
-  - { name: aries-config, files: [aries.yaml, cluster.yaml] }
-# Without a hash in the name, a change does not restart the pods: members apply it while they run.
-generatorOptions: { disableNameSuffixHash: true }
+  # The name gets a hash of the file, so each pod keeps the routes that fit its image, also after `kubectl rollout undo`.
+  - { name: aries-config, files: [aries.yaml] }
+  # All pods share the newest cluster file, and apply a change while they run.
+  - { name: aries-cluster, files: [cluster.yaml], options: { disableNameSuffixHash: true } }

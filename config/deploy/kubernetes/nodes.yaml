@@ -4,7 +4,7 @@ kind: Service
 metadata: { name: aries-nodes }
 spec:
   clusterIP: None
-  # A node is ready only when it has found the others.
+  # A node is ready only when it has found the others. A node whose code does not load still serves the rest.
   publishNotReadyAddresses: true
   selector: { app: aries-node }
 ---
@@ -57,13 +57,16 @@ spec:
             timeoutSeconds: 5
             failureThreshold: 6
           readinessProbe:
-            httpGet: { path: /readyz, port: admin }
+            # `code`: a rollout stops at the first node whose workers or tasks do not load.
+            httpGet: { path: "/readyz?code", port: admin }
             periodSeconds: 2
+            timeoutSeconds: 5
           lifecycle:
             # Moves the workers to the other nodes while this one still serves.
             preStop: { exec: { command: [sh, -c, 'aries drain "$POD_NAME"'] } }
           resources:
-            requests: { cpu: "1", memory: 1Gi }
+            # The request fits a laptop. For production, request the cores that the node really uses.
+            requests: { cpu: 250m, memory: 512Mi }
             limits: { memory: 2Gi }
           securityContext:
             allowPrivilegeEscalation: false
@@ -74,7 +77,9 @@ spec:
             - { name: data, mountPath: /data }
             - { name: tmp, mountPath: /tmp }
       volumes:
-        - { name: config, configMap: { name: aries-config } }
+        - name: config
+          projected:
+            sources: [{ configMap: { name: aries-config } }, { configMap: { name: aries-cluster } }]
         - { name: data, emptyDir: {} }
         - { name: tmp, emptyDir: {} }
 ---

@@ -6,7 +6,8 @@ encryption: required
 store: postgres://aries:${PGPASSWORD}@db/aries
 host: { processes: auto }
 listeners:
-  - { http: 0.0.0.0:8080 }
+  # The service `entry` passes connections on to this port, with the address of each client.
+  - { http: 0.0.0.0:8080, proxyProtocol: { from: [10.0.0.0/8, 172.16.0.0/12, 192.168.0.0/16] } }
 routes:
   - { path: /counter/:key, worker: ../workers/counter.ts }
 accessLog: { file: stdout }

@@ -1,5 +1,5 @@
 # The members. Each is a service of compose.yaml with the same name, and has an address of its own.
-# The health check of the image expects the admin API at port 7300.
+# The health checks expect the admin API at port 7300.
 cluster: containers
 epoch: 1
 nodes:
