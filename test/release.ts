@@ -5,6 +5,7 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { delimiter, join } from 'node:path'
 import { Command } from 'commander'
+import { whyNoContainers } from './deploy/containers/programs.ts'
 import { whyNoDebian } from './deploy/debian.ts'
 import { until } from './helpers/until.ts'
 
@@ -35,9 +36,13 @@ const CHECKS: Record<string, { readonly about: string; readonly run: () => Promi
     about: 'the production guide on four machines under real systemd (root)',
     run: () => shell('npm run test:push'),
   },
+  containers: {
+    about: 'the production guide in a real Docker and a real Kubernetes (root)',
+    run: () => shell('npm run test:containers'),
+  },
 }
 
-const list = Object.entries(CHECKS).map(([name, { about }]) => `  ${name.padEnd(10)}${about}`)
+const list = Object.entries(CHECKS).map(([name, { about }]) => `  ${name.padEnd(12)}${about}`)
 const program = new Command('npm run test:release --')
   .description('Run the checks of a release on a fresh clone of the last commit, one at a time.')
   .argument('[check...]', 'run only these checks')
@@ -55,6 +60,8 @@ if (git('status', '--porcelain', '--untracked-files=no') !== '') {
 const withDebian = names.find((name) => ['package', 'push'].includes(name))
 const lack = withDebian === undefined ? undefined : whyNoDebian()
 if (lack !== undefined) program.error(`error: the check "${withDebian}" ${lack}`)
+const containersLack = names.includes('containers') ? whyNoContainers() : undefined
+if (containersLack !== undefined) program.error(`error: the check "containers" ${containersLack}`)
 
 /** That of a user's terminal, without what `npm run` has added. */
 const env = {
@@ -126,7 +133,7 @@ try {
     const beganMs = performance.now()
     const failure = await CHECKS[name]!.run().catch((error: Error) => error.message)
     const minutes = ((performance.now() - beganMs) / 60_000).toFixed(1)
-    results.push(`${name.padEnd(10)}${minutes.padStart(5)} min  ${failure ?? 'passed'}`)
+    results.push(`${name.padEnd(12)}${minutes.padStart(5)} min  ${failure ?? 'passed'}`)
     if (failure) failed++
   }
 } finally {

@@ -52,13 +52,17 @@ export interface Mounts {
 }
 
 /** Debian with the Node that runs this and its npm. It is made once, and kept for later runs. */
-function baseRoot(): string {
-  const root = join(tmpdir(), `aries-image-${process.version}`)
+export function baseRoot(): string {
+  const root = join(tmpdir(), `aries-base-image-${process.version}`)
   if (existsSync(root)) return root
   const making = mkdtempSync(`${root}-`)
-  execFileSync('debootstrap', ['--variant=minbase', 'bookworm', making, MIRROR], {
-    stdio: 'ignore',
-  })
+  execFileSync(
+    'debootstrap',
+    ['--variant=minbase', '--include=libatomic1,tini', 'bookworm', making, MIRROR],
+    {
+      stdio: 'ignore',
+    },
+  )
   const npm = dirname(dirname(realpathSync(execFileSync('which', ['npm']).toString().trim())))
   cpSync(process.execPath, join(making, 'usr/local/bin/node'))
   cpSync(npm, join(making, 'usr/local/lib/node_modules/npm'), { recursive: true })

@@ -157,7 +157,7 @@ function unprivilegedUser(): User {
 }
 
 /** The first folder of the `PATH` that has `initdb`, or that of Debian's newest version, which is not on the `PATH`. */
-function folderOfPrograms(): string {
+export function folderOfPrograms(): string {
   const version = (folder: string): number => Number(folder.split('/').at(-2))
   const debian = globSync('/usr/lib/postgresql/*/bin').toSorted((a, b) => version(b) - version(a))
   const folders = [...(process.env['PATH'] ?? '').split(delimiter), ...debian]
