@@ -132,7 +132,10 @@ async function isReturning(
   notes: ReadonlyMap<string, string>,
 ): Promise<boolean> {
   const isInPlace = (node: NodeEntry): boolean => notes.get(placeNote(node.id)) === placeOf(node)
-  if (!isInPlace(self) || notes.get(networkNote(self.id)) !== ownNetwork()) return false
+  // Release 0.7.0 notes no network, but the place of a loopback address names its machine.
+  const network = notes.get(networkNote(self.id))
+  const isSameNetwork = network === undefined ? isLoopback(self.host) : network === ownNetwork()
+  if (!isInPlace(self) || !isSameNetwork) return false
   const declared = [...map.nodes, self].filter(
     (node) => isInPlace(node) && unknown.some(({ id }) => id === node.id),
   )
