@@ -66,7 +66,7 @@ spec:
             preStop: { exec: { command: [sh, -c, 'aries drain "$POD_NAME"'] } }
           resources:
             # The request fits a laptop. For production, request the cores that the node really uses.
-            requests: { cpu: 250m, memory: 512Mi }
+            requests: { cpu: 100m, memory: 512Mi }
             limits: { memory: 2Gi }
           securityContext:
             allowPrivilegeEscalation: false
