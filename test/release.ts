@@ -32,6 +32,10 @@ const CHECKS: Record<string, { readonly about: string; readonly run: () => Promi
     about: 'the .deb under real systemd, and the .tar.gz (root)',
     run: () => shell('npm run test:package'),
   },
+  projects: {
+    about: 'projects of three generators are pushed under load, with a tab in Chromium',
+    run: () => shell('npm run test:projects'),
+  },
   push: {
     about: 'the production guide on four machines under real systemd (root)',
     run: () => shell('npm run test:push'),
