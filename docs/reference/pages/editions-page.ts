@@ -30,6 +30,11 @@ const CHANGES: Readonly<Record<Setting, { readonly place: string; readonly notic
     noticed:
       'A deleted file with a hash in its name [is still served](releases.md#scripts-of-open-pages) for this time after the push.',
   },
+  sparePackages: {
+    place: 'push',
+    noticed:
+      '[Packages that only Aries and two tools need](releases.md#what-a-release-contains) stay out of a release. Code that loads such a package without naming it, as through `npm run`, needs it in `dependencies`.',
+  },
   rollout: {
     place: 'push',
     noticed:

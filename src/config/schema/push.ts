@@ -52,11 +52,17 @@ export const pushSchema = z
       .describe(
         'How long after a push or rollback the fronts still serve the files with a hash in their name that the replaced release has. With more than 0, they also serve those of the release on trial. Default: 24 hours in edition 2, otherwise 0.',
       ),
+    sparePackages: z
+      .enum(['stay', 'travel'])
+      .optional()
+      .describe(
+        'What becomes of the packages that came only with Aries, or with `typescript` or `wrangler` in `devDependencies`, if nothing in the project seems to load them. Default: `stay` in edition 2, otherwise `travel`.',
+      ),
     rollout: z
       .enum(['parallel', 'serial'])
       .optional()
       .describe(
-        'Whether a push without a trial gives the new code to all nodes at once, or to one node after another. Default: `parallel` in edition 2, otherwise `serial`.',
+        'Whether a push without a trial gives the new code to all nodes at once, or to one node after another. A migration of states always takes one node after another. Default: `parallel` in edition 2, otherwise `serial`.',
       ),
     missingFiles: z
       .enum(['ask', 'warn'])
@@ -74,6 +80,7 @@ export interface PushSettings {
   readonly workingDirectory: 'release' | 'member'
   readonly nodeEnv: string | undefined
   readonly keepAssetsMs: number
+  readonly sparePackages: 'stay' | 'travel'
   readonly rollout: 'parallel' | 'serial'
   readonly missingFiles: 'ask' | 'warn'
 }
@@ -87,6 +94,7 @@ export function pushSettingsOf(
     workingDirectory: written.workingDirectory ?? defaults.workingDirectory,
     nodeEnv: written.nodeEnv ?? defaults.nodeEnv,
     keepAssetsMs: written.keepAssetsMs ?? defaults.keepAssetsMs,
+    sparePackages: written.sparePackages ?? defaults.sparePackages,
     rollout: written.rollout ?? defaults.rollout,
     missingFiles: written.missingFiles ?? defaults.missingFiles,
   }
@@ -100,11 +108,23 @@ export interface PushedFiles {
   readonly links: readonly string[]
   /** The file with the front's `AssetList`. */
   readonly listFile: string
+  /** Of its own `AccessRule`s. */
+  readonly ruleIds: readonly string[]
   readonly keepAssetsMs: number
 }
 
-/** By release: when the last push or rollback ended that has tried, brought or replaced the release. */
-export type AssetList = Readonly<Record<string, number>>
+/** A route that keeps some clients from the paths that begin with `prefix`, in lower case. */
+export interface AccessRule {
+  readonly id: string
+  readonly prefix: string
+}
+
+/** `endedAtMs`: when the last push or rollback ended that has tried, brought or replaced the release. The newest first. */
+export type AssetList = readonly {
+  readonly release: string
+  readonly endedAtMs: number
+  readonly rules: readonly AccessRule[]
+}[]
 
 /** How the processes start that run the modules of a pushed release. */
 export interface CodeStart {

@@ -1,6 +1,6 @@
 import type { Stats } from 'node:fs'
 import { access, constants, realpath, stat } from 'node:fs/promises'
-import { dirname, join, sep } from 'node:path'
+import { dirname, join, posix, sep } from 'node:path'
 import { inFolder, isCongested } from '../../base/file-calls.ts'
 import { limitError } from '../../base/limits.ts'
 import { DEV } from '../../config/running.ts'
@@ -45,7 +45,10 @@ export type Roots = readonly [served: string, ...linked: string[]]
 
 export type Found = FoundFile | FoundFolder | ListedFolder | undefined
 
-type FinderConfig = Pick<FilesConfig, 'files' | 'index' | 'extensions' | 'browse'>
+export type FinderConfig = Pick<FilesConfig, 'files' | 'index' | 'extensions' | 'browse'> & {
+  /** What stands before the name of a file in the path of its request. Undefined: the route rewrites the path. */
+  readonly urlPrefix?: string | undefined
+}
 
 /** Finds the files of one folder. Never leaves it, not even through links. */
 export class FileFinder {
@@ -125,11 +128,12 @@ export class FileFinder {
   }
 
   async #findInOtherRelease(name: string): Promise<FoundFile | undefined> {
-    const { files } = this.#config
+    const { files, urlPrefix } = this.#config
     const pushed = this.#pushed
     if (!pushed?.keepAssetsMs || !isWithin(files, [pushed.root])) return undefined
     if (hasHash(join(files, name)) === 'no') return undefined
-    for (const folder of await sameFolderOfOthers(files, pushed)) {
+    const urlPath = urlPrefix === undefined ? undefined : posix.join('/', urlPrefix, name)
+    for (const folder of await sameFolderOfOthers(files, urlPath, pushed)) {
       const root = await realpath(folder).catch(() => undefined)
       const found = root === undefined ? undefined : await this.#lookUp([root], name)
       if (found?.kind === 'file' && this.isPushed(found.path) && (await isHashedAsset(found.path)))

@@ -15,7 +15,7 @@ import { fieldLines } from '../plan/field-lines.ts'
 import type { FileAnswer, FileRequest, ServedFolder } from '../plan/file-answer.ts'
 import type { Target } from '../plan/target.ts'
 import { FileCache } from './file-cache.ts'
-import { FileFinder, type Found, type FoundFile } from './file-finder.ts'
+import { FileFinder, type FinderConfig, type Found, type FoundFile } from './file-finder.ts'
 import { type Entry, FolderListings, listingPage } from './folder-listing.ts'
 import { headOf, ServedFile } from './served-file.ts'
 
@@ -34,7 +34,7 @@ export class FileServer implements ServedFolder {
   readonly #listings = new FolderListings()
   readonly #mime: typeof Mime
 
-  constructor(config: FilesConfig, pushed: PushedFiles | undefined) {
+  constructor(config: FilesConfig & FinderConfig, pushed: PushedFiles | undefined) {
     this.#config = config
     this.#finder = new FileFinder(config, pushed)
     // Load the table of types only when a route uses it.

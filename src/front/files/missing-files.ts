@@ -4,7 +4,7 @@ import { EncodingError, readText } from '../../base/text.ts'
 import { pathHint } from '../../config/paths.ts'
 import { routeLabel } from '../../config/routes.ts'
 import type { Config, Route } from '../../config/schema.ts'
-import { isBelow } from './file-finder.ts'
+import { isBelow, isWithin } from './file-finder.ts'
 
 type Kind = 'file' | 'page' | 'folder'
 
@@ -52,9 +52,10 @@ export async function lacksFiles(route: Route, links: readonly string[] = []): P
   const needed = 'files' in route && (isForOneFile(route) ? route.index : route.fallback)
   try {
     if (needed) return !(await stat(join(folder, needed))).isFile()
-    // The release makes its linked folders by itself.
+    // The release makes its linked folders, and those above them, by itself.
     for await (const entry of await opendir(folder)) {
-      if (!entry.name.startsWith('.') && !links.includes(join(folder, entry.name))) return false
+      const path = join(folder, entry.name)
+      if (!entry.name.startsWith('.') && !links.some((link) => isWithin(link, [path]))) return false
     }
   } catch {
     // The folder or the file is missing.

@@ -133,7 +133,7 @@ export class RoutePlanner implements Planner {
     const routes = new Map<CompiledRoute, PlannedRoute>()
     // The paths and hosts of one route of the file share its queue, limits and caches.
     for (const all of Map.groupBy(table.routes, positionOf).values()) {
-      const planned = this.#compileRoute(all[0]!, init, urls)
+      const planned = this.#compileRoute(all, init, urls)
       for (const route of all) routes.set(route, planned)
     }
     const steps = [...routes.values()].flatMap(({ byOption }) => byOption)
@@ -148,10 +148,11 @@ export class RoutePlanner implements Planner {
   }
 
   #compileRoute(
-    route: CompiledRoute,
+    all: readonly CompiledRoute[],
     { token, bodyLimits, front, pushedFiles }: PlannerInit,
     urls: UrlTable,
   ): PlannedRoute {
+    const route = all[0]!
     const meter = this.#deps.meters.route(route.name)
     const byOption = this.#compiler.stepsOf(route, meter)
     const list = byOption.filter((step) => step !== undefined)
@@ -171,7 +172,12 @@ export class RoutePlanner implements Planner {
             this.#toUpstreams(route, steps, list, urls),
           )
         case 'files':
-          return this.#toFiles(route, steps, pushedFiles)
+          return this.#toFiles(
+            route,
+            steps,
+            pushedFiles,
+            all.every(({ path }) => path === route.path),
+          )
         case 'redirect':
           return this.#redirect(route, steps)
         case 'respond':
@@ -483,7 +489,10 @@ export class RoutePlanner implements Planner {
     otherwise: Serve,
   ): Serve {
     if (tryFiles === undefined) return otherwise
-    const files = new FileServer({ files: tryFiles, index: 'index.html' }, pushed)
+    const files = new FileServer(
+      { files: tryFiles, index: 'index.html', urlPrefix: rewrite === undefined ? '' : undefined },
+      pushed,
+    )
     const picker = new OnlyPicker(filesTarget(files), this.#deps.stats)
     return (head, match, answerHeaders) => {
       const { method, upgrade, target } = head
@@ -499,9 +508,17 @@ export class RoutePlanner implements Planner {
     }
   }
 
-  #toFiles(route: RouteOf<'files'>, steps: RouteSteps, pushed: PushedFiles | undefined): Serve {
+  #toFiles(
+    route: RouteOf<'files'>,
+    steps: RouteSteps,
+    pushed: PushedFiles | undefined,
+    hasOnePath: boolean,
+  ): Serve {
     const { rewrite } = route
-    const picker = new OnlyPicker(filesTarget(new FileServer(route, pushed)), this.#deps.stats)
+    const isPlain = rewrite === undefined && hasOnePath
+    const urlPrefix = isPlain ? /^([\w.~/-]*)\/\*$/.exec(route.path)?.[1] : undefined
+    const files = new FileServer({ ...route, urlPrefix }, pushed)
+    const picker = new OnlyPicker(filesTarget(files), this.#deps.stats)
     return (head, { taken, route: matched }, answerHeaders = NO_HEADERS) => {
       const { path, target } = head
       if (rewrite !== undefined || isRegexPath(matched.path)) {

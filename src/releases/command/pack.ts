@@ -46,7 +46,7 @@ export function pack(settings: ProjectSettings, keys: readonly string[]): Packed
   const whyLeftOut: WhyLeftOut = (path, isFolder) =>
     isIgnored(path, isFolder) ? IGNORE_FILE : named.get(path)
   const folder = fs.realpathSync.native(settings.folder)
-  const packages = new SparePackages(folder, settings.projectFile !== undefined)
+  const packages = new SparePackages(folder, settings)
   const walk = new Walk(folder, whyLeftOut, new KeySearch(keys), packages)
   for (const [file, why] of settings.leftOut) if (SECRET.includes(why)) walk.noteSecret(file, why)
   const { entries, leftOut } = walk.run()

@@ -3,6 +3,7 @@ import { existsSync } from 'node:fs'
 import { dirname, isAbsolute, join, relative, resolve, sep } from 'node:path'
 import { z } from 'zod'
 import { ConfigDocument } from '../../config/document.ts'
+import { EDITIONS } from '../../config/edition.ts'
 import { environmentFile } from '../../config/environment.ts'
 import { validate } from '../../config/issues.ts'
 import { namedProjectFile, PROJECT_SETTING } from '../../config/project.ts'
@@ -21,6 +22,12 @@ const PRIVATE_KEYS = /^keyFile$|^(?:certificate|.*\.tls|.*\.certificates\.\d+)\.
 const SECRETS = /^key(?:\.\d+)?$|^admin\.password$|\.(?:sticky\.secret|externalAccount\.key)$/
 const URL_PASSWORD = /^[a-z][\w+]*:\/\/(?:[^/:@]*:([^/]*)@|.*[?&](?:ssl)?password=([^&]*))/
 
+/** The settings that decide what travels. An edition from a variable counts as the first, which leaves nothing out. */
+const OWN_SETTINGS = z.object({
+  edition: z.literal(Object.keys(EDITIONS).map(Number)).catch(1),
+  push: pushSchema.unwrap().pick({ linkedFolders: true, sparePackages: true }).loose().optional(),
+})
+
 export interface ProjectSettings {
   readonly folder: string
   readonly configFile: string
@@ -33,6 +40,7 @@ export interface ProjectSettings {
   readonly leftOut: ReadonlyMap<string, string>
   /** `push.linkedFolders`. */
   readonly linked: readonly string[]
+  readonly hasSparePackages: boolean
   readonly setsTrial: boolean
 }
 
@@ -65,12 +73,10 @@ export async function readProjectSettings(configFile: string): Promise<ProjectSe
         document.add(path, `leads out of the project (${folder}); move the files into it`)
     }
   }
-  const push = validate(
-    z.object({ push: pushSchema.unwrap().pick({ linkedFolders: true }).loose().optional() }),
-    document,
-  )?.push
-  if (problems.count > 0) refuse(problems.toError().message)
-  const linked = linkedPathsOf(push?.linkedFolders ?? [])
+  const own = validate(OWN_SETTINGS, document)
+  if (!own || problems.count > 0) refuse(problems.toError().message)
+  const linked = linkedPathsOf(own.push?.linkedFolders ?? [])
+  const { sparePackages = EDITIONS[own.edition]!.sparePackages } = own.push ?? {}
   for (const path of dataOf(document, folder, absolute)) leftOut.set(path, 'data')
   for (const path of linked) leftOut.set(join(folder, path), 'a linked folder')
   const variables = environmentFile()
@@ -89,6 +95,7 @@ export async function readProjectSettings(configFile: string): Promise<ProjectSe
     mapFile: absolute(typeof map === 'string' ? map : './cluster.yaml'),
     leftOut,
     linked,
+    hasSparePackages: sparePackages === 'stay',
     setsTrial: 'trialMs' in Object(document.setting('deploy')),
   }
 }

@@ -6,7 +6,7 @@
 import { existsSync, readFileSync, realpathSync, statSync } from 'node:fs'
 import { basename, dirname, join, relative, sep } from 'node:path'
 import { decodeText } from '../../base/text.ts'
-import { isWithin } from './project-settings.ts'
+import { isWithin, type ProjectSettings } from './project-settings.ts'
 
 /** They are spare only as `devDependencies`. */
 const TOOLS = ['typescript', 'wrangler']
@@ -56,14 +56,16 @@ export class SparePackages {
   readonly #mention: RegExp
   #hasComputedImport = false
 
-  /** `folder`: the real path of the project. `needsBundler`: the nodes bundle the project with its esbuild. */
-  constructor(folder: string, needsBundler: boolean) {
+  /** `folder`: the real path of the project. */
+  constructor(folder: string, { projectFile, hasSparePackages }: ProjectSettings) {
+    // The nodes bundle such a project with its esbuild.
+    const needsBundler = projectFile !== undefined
     this.#folder = folder
     const own = packageJsonIn(folder)
     const tools = TOOLS.filter((name) => name in Object(own.devDependencies))
     // Native add-ons are optional, and Aries' packages work without them.
     for (const [path] of this.#closureOf('aries', false)) this.#doubtful.add(path)
-    for (const root of ['aries', ...tools]) {
+    for (const root of hasSparePackages ? ['aries', ...tools] : []) {
       for (const [path, name] of this.#closureOf(root, true)) {
         const why = root === 'aries' ? 'Aries' : 'a tool'
         if (!this.#spare.has(path)) this.#spare.set(path, { names: [], why })

@@ -9,6 +9,8 @@ const NAMED_MAX = 5
 /** Reasons to leave a file out that surprise nobody. */
 const EXPECTED = ['Git', 'Aries', 'a tool', '.ariesignore']
 
+const SPARE = ['Aries', 'a tool']
+
 type ByMember = ReadonlyMap<{ readonly id: string }, Findings>
 
 export interface HistoryRow
@@ -35,7 +37,12 @@ export function leftOutLines({ leftOut }: Packed): string[] {
     )
     .sort(([, a], [, b]) => Number(b === 'data') - Number(a === 'data'))
     .map(([path, why]) => `${path} (${why})`)
-  return listLines('left out', names)
+  const spare = leftOut.filter(
+    ([path, why]) => SPARE.includes(why) && /node_modules\/(?!(?:\.bin\/)?aries$)/.test(path),
+  )
+  const packages =
+    spare.length > 0 ? [`${count(spare.length, 'spare package')} (push.sparePackages)`] : []
+  return listLines('left out', [...packages, ...names])
 }
 
 function listLines(title: string, names: readonly string[]): string[] {

@@ -78,7 +78,8 @@ async function examine(check: Check): Promise<Checked> {
   const config = await withRunningCode(loaded, folder, running)
   const before = serving?.member.config
   await checkLasting(config, check)
-  await checkLinkedFolders(config, check, usesStore(config) ? sqliteFile(config.store) : undefined)
+  const storeFile = usesStore(config) ? sqliteFile(config.store) : undefined
+  warnings.push(...(await checkLinkedFolders(config, check, storeFile)))
   // A module may write to them while it loads.
   await makeLinkedFolders(config, folder)
   const isNew = (kind: 'classes' | 'tasks'): boolean =>

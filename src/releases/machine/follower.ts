@@ -11,7 +11,6 @@ import { loadConfig } from '../../config/load.ts'
 import type { Config } from '../../config/schema.ts'
 import type { Migrations, ServingMember } from '../../member/release-follower.ts'
 import {
-  assetListOf,
   type Choice,
   type Ledger,
   madeFinal,
@@ -22,6 +21,7 @@ import {
 } from '../shared/ledger.ts'
 import { refuse } from '../shared/manifest.ts'
 import { type Findings, type MemberState, type Peer, SILENCE_MS_MAX } from '../shared/steps.ts'
+import { AssetLister } from './asset-list.ts'
 import { checkRelease } from './check.ts'
 import type { MemberRecord, ReleaseFolder } from './folder.ts'
 import { LedgerCopy } from './ledger-copy.ts'
@@ -73,6 +73,7 @@ export class Follower {
   readonly copy: LedgerCopy
   readonly migrations: Migrations
   readonly #init: FollowerInit
+  readonly #assets: AssetLister
   /** As last read. */
   #machine: Machine | undefined
   #peersOfFile: readonly Peer[] = []
@@ -94,6 +95,7 @@ export class Follower {
   constructor(init: FollowerInit) {
     this.#init = init
     this.folder = init.folder
+    this.#assets = new AssetLister(init.folder, (release) => this.#loadOther(release))
     const copy = new LedgerCopy({
       ...init,
       store: () => this.#store,
@@ -160,7 +162,7 @@ export class Follower {
       return loadConfig(source.file, source)
     const map = stage?.map ?? (await activeMap(machine, folder, local))
     const loaded = await loadRelease(machine, folder, { release, map })
-    await makeLinkedFolders(loaded, folder)
+    await Promise.all([makeLinkedFolders(loaded, folder), this.#listAssets(loaded)])
     const config = await withRunningCode(loaded, folder, this.#serving?.code?.())
     return stage ? staged(config, stage.before) : config
   }
@@ -334,6 +336,11 @@ export class Follower {
     return true
   }
 
+  async #listAssets(config: Config | undefined): Promise<void> {
+    if (this.#init.role === 'front' && config?.push.keepAssetsMs)
+      await this.#assets.update(this.ledger, this.#ledAttempt !== undefined)
+  }
+
   async #loadOther(release: string): Promise<Config> {
     if (!this.folder.has(release)) await fetchRelease(this.#fetching(release))
     const machine = await this.readMachine()
@@ -378,11 +385,7 @@ export class Follower {
   #settle(): Promise<void> {
     return this.#inTurn(async () => {
       const { ledger } = this
-      // A full disk must not block a rollback. The front then keeps its last list.
-      if (this.#init.role === 'front')
-        await this.folder
-          .setAssetList(assetListOf(ledger, this.#ledAttempt !== undefined))
-          .catch(() => undefined)
+      await this.#listAssets(this.#serving?.member.config)
       const trouble = this.#trouble
       const mustWait =
         trouble?.version === ledger.version && performance.now() - trouble.atMs < RETRY_MS

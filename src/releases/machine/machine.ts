@@ -14,6 +14,7 @@ import { resolveStore, storeAtStart, storeProblem } from '../../config/store.ts'
 import { Problems } from '../../config/text/problems.ts'
 import type { NodeCode } from '../../member/release-follower.ts'
 import type { Choice } from '../shared/ledger.ts'
+import { rulesOf } from './asset-list.ts'
 import type { ReleaseFolder } from './folder.ts'
 
 const OWN_SETTINGS = {
@@ -180,6 +181,7 @@ export async function loadRelease(
       root,
       links: linkedFolders.map((path) => join(root, path)),
       listFile: folder.assetList,
+      ruleIds: rulesOf(config).map(({ id }) => id),
       keepAssetsMs,
     },
     releases: { folder: machine.folder! },

@@ -5,7 +5,6 @@
  */
 import { isDeepStrictEqual } from 'node:util'
 import { z } from 'zod'
-import type { AssetList } from '../../config/schema/push.ts'
 import { type ClassAtVersion, withMigrations } from '../../store/class-version.ts'
 import { RELEASE_NAME } from './manifest.ts'
 
@@ -166,21 +165,6 @@ export function isAhead({ accepted: current = '', history }: Ledger, release: st
     .filter((each) => each.kind === 'push' && outcomeWithoutCommand(each) === 'accepted')
     .map((each) => each.release)
   return pushed.lastIndexOf(release) > pushed.lastIndexOf(current)
-}
-
-/** The releases whose pages visitors may have. `isLed`: the command of the running attempt is alive. */
-export function assetListOf(ledger: Ledger, isLed: boolean): AssetList {
-  const list = new Map<string, number>()
-  let replaced: string | undefined
-  for (const attempt of ledger.history) {
-    if (attempt.outcome === 'refused') continue
-    const { release, outcome, atMs, endedAtMs = atMs } = attempt
-    const endMs = outcome === 'running' && isLed ? Number.MAX_SAFE_INTEGER : endedAtMs
-    for (const each of [release, replaced ?? release]) list.set(each, endMs)
-    if (outcomeWithoutCommand(attempt) === 'accepted') replaced = release
-  }
-  const kept = releasesToKeep(ledger)
-  return Object.fromEntries([...list].filter(([release]) => kept.includes(release)))
 }
 
 export function releasesOf({ accepted: release, map }: Choice): string[] {

@@ -21,7 +21,7 @@ nodes: [{ id: n1, host: 127.0.0.1, gossip: ${ports[4]}, admin: ${ports[5]}, data
 `
 const LINKED = 'linkedFolders: [./uploads/, dist/images]'
 
-function configure(lines: string): void {
+function configure(lines: string, routes = ''): void {
   const text = `${lines}
 store: sqlite:../data/aries.db
 gossip: { preset: lan }
@@ -29,7 +29,7 @@ front: { shards: 1 }
 host: { spare: false, leaseMs: 10s }
 pool: { threads: 1 }
 listeners: [{ http: "127.0.0.1:\${WEB}" }]
-routes:
+routes:${routes}
   - { path: /task, task: ../task.js }
   - { path: /desk/:key, worker: ../desk.js }
   - { path: /try/*, tryFiles: ../dist, rewrite: /*, upstreams: [${CLOSED_URL}] }
@@ -80,13 +80,19 @@ const HASHED = [
   'assets/index-B4f1aZ0c.js',
   'assets/index-B4f1aZ0c.js.map',
   'assets/chart-abcdefgh.js',
+  'assets/index.md.B4f1aZ0c.lean.js',
+  'assets/Dk29xQ7b.js',
+  'assets/index-B4f1aZ0c9x.js',
   'assets/hero-CLDdwZDr.png',
   'static/main.12345678.chunk.js',
   '_next/static/aBuildId/_buildManifest.js',
 ]
 const NOT_HASHED = [
   'admin-settings.js',
+  'config-prod2026.js',
   'photo-20260101.jpg',
+  'assets/team-john-doe.jpg',
+  'assets/3f2a1b9c-e29b-41d4-a716-4466554a0000.jpg',
   'assets/logo.png',
   'assets/contract-3f2a1b9c.pdf',
   'assets/page-B4f1aZ0c.html',
@@ -106,7 +112,7 @@ await step('in edition 2, code works in its release, also if only that line is n
   configure('edition: 2')
   await fleet.push()
   t.same(await fromCode(), ['one, production', 'one, production'])
-  t.equal(await get(web1, '/assets/index-Zz00aZ0c.js'), 'assets/index-Zz00aZ0c.js')
+  t.equal(await get(web1, '/assets/index-Zz00aZ0c.js'), '404', 'what was gone does not return')
 })
 
 await step('a linked folder cannot be a place of Aries', async (t) => {
@@ -131,7 +137,11 @@ await step('all fronts serve the assets of both releases, from the start of a pu
   fleet.write({ 'dist/app.js.gz': gzipSync('an earlier build') })
   utimesSync(join(fleet.project, 'dist/app.js.gz'), 1e9, 1e9)
   const trial = fleet.begin('push', '--trial', '10m')
-  await until('the new code serves', async () => /two/.test(await get(web1, '/desk/a')), PATIENCE_MS)
+  await until(
+    'the new code serves',
+    async () => /two/.test(await get(web1, '/desk/a')),
+    PATIENCE_MS,
+  )
   t.same(await onBoth('/'), ['one', 'one'])
   const script = 'assets/index-Dk29xQ7b.js'
   t.same(await onBoth(`/${script}`), [script, script])
@@ -158,6 +168,16 @@ await step('linked folders are written and served, and outlive releases', async 
   t.equal(readFileSync(fleet.pathOn('a', 'uploads/a.txt'), 'utf8'), 'written')
 })
 
+await step('what another release protects is not served', async (t) => {
+  configure(`edition: 2\npush: { ${LINKED} }`, '\n  - { path: /admin/*, respond: { status: 403 } }')
+  build('three', ['admin/index-C7g2bY1d.js', 'assets/index-C7g2bY1d.js'])
+  await fleet.push()
+  t.equal((await fleet.aries('rollback', '--yes')).code, 0)
+  t.equal(await get(web1, '/assets/index-C7g2bY1d.js'), 'assets/index-C7g2bY1d.js')
+  for (const path of ['/admin', '//admin', '/%61dmin', '/try/admin'])
+    t.match(await get(web1, `${path}/index-C7g2bY1d.js`), /^\d{3}$/, path)
+})
+
 await step('after a rollback, a later date gets the file', async (t) => {
   const since = (date: string) =>
     fetch(`http://127.0.0.1:${web1}/`, { headers: { 'if-modified-since': date } })
@@ -176,7 +196,7 @@ await step('a push without the build asks, and old assets end in time', async (t
   const question = /This removes the files of the route .*\/\*, which had traffic/
   t.match(await fleet.aries('push', '--trial', '0'), { code: 2, stderr: question })
   fleet.write({ 'dist/.gitkeep': '' })
-  configure(`edition: 2\npush: { ${LINKED} }`)
+  configure('edition: 2\npush: { linkedFolders: [dist/media/images] }')
   t.match(await fleet.aries('push', '--trial', '0'), { code: 2, stderr: question }, 'it is empty')
   t.same(await stop(), ['two'])
   configure('edition: 2\npush: { missingFiles: warn, keepAssetsMs: 1ms, nodeEnv: staging }')
