@@ -274,8 +274,6 @@ export interface DeployReport {
   readonly holdsTasks?: boolean
   /** With `holdsTasks`: the tasks need so little CPU time that no other node has to help while the new process is cold. */
   readonly hasLightTasks?: boolean
-  /** With `holdsWorkers`: the workers that move cannot return to the old code. */
-  readonly migrates?: boolean
   /** No worker has moved yet, as `holdsWorkers` has asked. */
   readonly holdsWorkers?: boolean
   /** The deploy has stopped because the new code does not fit the stored states. */

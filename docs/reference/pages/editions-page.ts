@@ -38,7 +38,7 @@ const CHANGES: Readonly<Record<Setting, { readonly place: string; readonly notic
   rollout: {
     place: 'push',
     noticed:
-      'With `aries push --trial 0`, the workers of all nodes move at once, when every node has loaded the code. Code that crashes then does so on all nodes before the push is undone.',
+      'With `aries push --trial 0`, the workers of all nodes move at once, when every node has loaded the code. Code that crashes then does so on all nodes at once.',
   },
   missingFiles: {
     place: 'push',

@@ -62,7 +62,7 @@ export const pushSchema = z
       .enum(['parallel', 'serial'])
       .optional()
       .describe(
-        'Whether a push without a trial gives the new code to all nodes at once, or to one node after another. A migration of states always takes one node after another. Default: `parallel` in edition 2, otherwise `serial`.',
+        'Whether a push without a trial gives the new code to all nodes at once, or to one node after another. Default: `parallel` in edition 2, otherwise `serial`.',
       ),
     missingFiles: z
       .enum(['ask', 'warn'])

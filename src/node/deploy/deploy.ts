@@ -295,8 +295,7 @@ export class Deploy {
     rollout.note = 'the workers wait until all nodes are ready for the new code'
     const left = rollout.moves.old(generation).length
     const { node } = this.#init
-    const report = { node, generation, moved: 0, left, failure: null, ms: 0, holdsWorkers: true }
-    answer({ ...report, ...(rollout.oneWay.length > 0 && { migrates: true }) })
+    answer({ node, generation, moved: 0, left, failure: null, ms: 0, holdsWorkers: true })
     try {
       return await held.untilReleased(
         this.#deps.world.clock,

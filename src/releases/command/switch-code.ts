@@ -73,15 +73,9 @@ export async function switchCode(plan: CodeSwitch): Promise<void> {
   const holding = [...loaded.keys()].filter((node) => loaded.get(node)!.holdsWorkers)
   signal?.throwIfAborted()
   await plan.onLoaded?.()
-  const ready = goesBack ? await switchTasks(holding) : holding
-  // A failure cannot be undone after a migration, so it must reach as few workers as possible.
-  const isInTurn = !isUrgent && ready.some((node) => loaded.get(node)!.migrates)
-  const moved = new Map<Reached, DeployReport>()
-  for (const group of isInTurn ? ready.map((node) => [node]) : [ready]) {
-    const move = (node: Reached) =>
-      deploy(node, { generation: loaded.get(node)!.generation, isUrgent })
-    for (const [node, report] of await step(group, move)) moved.set(node, report)
-  }
+  const moved = await step(goesBack ? await switchTasks(holding) : holding, (node) =>
+    deploy(node, { generation: loaded.get(node)!.generation, isUrgent }),
+  )
   const withOldTasks = [...moved.keys()].filter((node) => moved.get(node)!.holdsTasks)
   await switchTasks(
     withOldTasks,
