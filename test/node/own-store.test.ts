@@ -1,5 +1,6 @@
 /** Which store a node may use. */
 
+import { spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { type AddressInfo, createServer } from 'node:net'
 import t from 'tap'
@@ -10,7 +11,7 @@ import type { GossipDriver, KnownMember } from '../../src/gossip/types.ts'
 import { enterStore } from '../../src/node/ownership/enter-store.ts'
 import { findOtherStore, StoreCheck, withOtherStore } from '../../src/node/ownership/one-store.ts'
 import type { Store } from '../../src/store/store.ts'
-import { storeOf } from '../helpers/store.ts'
+import { storeOf as plainStoreOf } from '../helpers/store.ts'
 
 const LEASE_MS = 60_000
 
@@ -18,6 +19,16 @@ const LEASE_MS = 60_000
 function mapOf(cluster: string, ports = 7_200): ClusterMap {
   const nodes = [1, 2].map((i) => ({ id: `n${i}`, host: '127.0.0.1', data: ports + i }))
   return { cluster, nodes } as unknown as ClusterMap
+}
+
+/** A store in which each active node renews its lease between two reads. */
+async function storeOf(test: Parameters<typeof plainStoreOf>[0]): Promise<Store> {
+  const store = await plainStoreOf(test)
+  const nodes = store.nodes.bind(store)
+  let reads = 0
+  store.nodes = async () =>
+    (await nodes()).map((node) => ({ ...node, leaseUntilMs: node.leaseUntilMs + ++reads }))
+  return store
 }
 
 /** Time passes as fast as it is waited for. */
@@ -123,6 +134,28 @@ t.test(
     await t.rejects(enter(store, map, 'n1'), refused, 'a copy has the same host names')
   },
 )
+
+t.test('a lease that nobody renews counts for one lease, whatever the clock says', async (t) => {
+  const store = await plainStoreOf(t)
+  await enter(store, mapOf('demo'), 'n1')
+  await store.register('n1', LEASE_MS)
+  await store.note('network n1', 'before the reboot', (await store.notes()).get('network n1'))
+  await t.rejects(enter(store, mapOf('demo', 8_200), 'n1'), { code: 'ARIES_E_STORE_OTHER' })
+  await t.resolves(enter(store, mapOf('demo'), 'n1'))
+})
+
+const inNewNetwork = (...command: string[]) =>
+  spawnSync('unshare', ['-rnm', 'sh', '-c', 'mount -t sysfs sys /sys && "$@"', 'sh', ...command])
+const skip = inNewNetwork('true').status !== 0 && 'it needs network namespaces'
+
+t.test('a new container never has the network of one that has ended', { skip }, async (t) => {
+  const module = import.meta.resolve('../../src/node/ownership/enter-store.ts')
+  const code = `import('${module}').then(({ ownNetwork }) => console.log(ownNetwork()))`
+  const names = Array.from({ length: 8 }, () =>
+    String(inNewNetwork(process.execPath, '-e', code).stdout),
+  )
+  t.equal(new Set(names).size, names.length)
+})
 
 t.test('a node that was refused does not enter between two leases of the others', async (t) => {
   const store = await storeOf(t)

@@ -1,5 +1,5 @@
 /** A store belongs to one cluster, whose name it has. Another cluster would take over its workers. */
-import { readFileSync, readlinkSync } from 'node:fs'
+import { readFileSync, readlinkSync, statSync } from 'node:fs'
 import { hostname } from 'node:os'
 import { crc32 } from 'node:zlib'
 import { isLoopback } from '../../base/address.ts'
@@ -86,6 +86,7 @@ export async function enterStore(deps: EntryDeps, terms: EntryTerms): Promise<vo
   const { map, self, leaseMs, wasRefused = false } = terms
   const heardMs = world.clock.nowMs() + HEARD_MS
   let quietSinceMs: number | undefined
+  const isRenewed = renewalWatch(world, leaseMs)
   for (let hasWarned = false; ; await sleep(world.clock, POLL_MS)) {
     // A node writes its notes before it registers, so these notes have every node that was read.
     const active = await activeNodes(store)
@@ -93,10 +94,12 @@ export async function enterStore(deps: EntryDeps, terms: EntryTerms): Promise<vo
     const owner = clusterOf(notes)
     if (owner !== undefined && owner !== map.cluster)
       throw belongsToAnother(store, map.cluster, owner)
-    const unknown = active.filter((node) => !isHeard(gossip, node))
+    const unheard = active.filter((node) => !isHeard(gossip, node))
+    // A node at another address may belong to a cluster with a longer lease, which it renews less often.
+    const unknown = unheard.filter((node) => isRenewed(node) || !isDeclared(node, terms, notes))
     const isOurs =
       owner !== undefined &&
-      (unknown.length < active.length || (await isReturning(gossip, terms, unknown, notes)))
+      (unheard.length < active.length || (await isReturning(gossip, terms, unknown, notes)))
     if (!isOurs && unknown.length > 0) {
       quietSinceMs = undefined
       const ids = unknown.map(({ id }) => id).join(', ')
@@ -122,22 +125,45 @@ export async function enterStore(deps: EntryDeps, terms: EntryTerms): Promise<vo
 }
 
 /**
+ * Returns a function that says whether a lease may have been renewed in the last `leaseMs`, as far as its calls have shown.
+ * The time that is left says too little: after the store's clock was set back, the lease of a dead node lasts that much longer.
+ */
+function renewalWatch(world: World, leaseMs: number): (node: NodeRecord) => boolean {
+  const seen = new Map<string, { readonly leaseUntilMs: number; readonly sinceMs: number }>()
+  return ({ id, leaseUntilMs }) => {
+    const nowMs = world.clock.nowMs()
+    if (seen.get(id)?.leaseUntilMs !== leaseUntilMs) seen.set(id, { leaseUntilMs, sinceMs: nowMs })
+    return nowMs - seen.get(id)!.sinceMs <= leaseMs
+  }
+}
+
+/** Whether the store has noted the same address for the node as the map gives it. */
+function isDeclared(
+  { id }: { readonly id: string },
+  { map, self }: EntryTerms,
+  notes: ReadonlyMap<string, string>,
+): boolean {
+  const node = id === self.id ? self : map.nodes.find((each) => each.id === id)
+  return node !== undefined && notes.get(placeNote(id)) === placeOf(node)
+}
+
+/**
  * Whether this node was the last to use the store under its id, and the `unknown` nodes are peers that have crashed or are
  * cut off. A peer that accepts connections and that gossip does not hear has another key.
  */
 async function isReturning(
   gossip: EntryDeps['gossip'],
-  { map, self }: EntryTerms,
+  terms: EntryTerms,
   unknown: readonly NodeRecord[],
   notes: ReadonlyMap<string, string>,
 ): Promise<boolean> {
-  const isInPlace = (node: NodeEntry): boolean => notes.get(placeNote(node.id)) === placeOf(node)
+  const { map, self } = terms
   // Release 0.7.0 notes no network, but the place of a loopback address names its machine.
   const network = notes.get(networkNote(self.id))
   const isSameNetwork = network === undefined ? isLoopback(self.host) : network === ownNetwork()
-  if (!isInPlace(self) || !isSameNetwork) return false
+  if (!isDeclared(self, terms, notes) || !isSameNetwork) return false
   const declared = [...map.nodes, self].filter(
-    (node) => isInPlace(node) && unknown.some(({ id }) => id === node.id),
+    (node) => isDeclared(node, terms, notes) && unknown.some(({ id }) => id === node.id),
   )
   const silent = declared.filter(({ id }) => {
     const member = gossip.member(id)
@@ -169,10 +195,12 @@ function networkNote(node: string): string {
 }
 
 /** Names the network of this machine or container. In one network, only one process can have the ports of a node. */
-function ownNetwork(): string {
+export function ownNetwork(): string {
   try {
     const boot = readFileSync('/proc/sys/kernel/random/boot_id', 'utf8').trim()
-    return `${boot} ${readlinkSync('/proc/self/ns/net')}`
+    // Linux gives the number of an ended namespace to the next one. It does not reuse the numbers of the files in /sys.
+    const loopback = statSync('/sys/class/net/lo', { throwIfNoEntry: false })?.ino
+    return `${boot} ${readlinkSync('/proc/self/ns/net')} ${loopback ?? hostname()}`
   } catch {
     return hostname()
   }
