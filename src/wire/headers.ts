@@ -59,20 +59,24 @@ export const HEADER = {
    * and may be sent again.
    */
   fault: 'aries-fault',
-  /** From a pool, beside `fault`: the module of the task does not load there, so the task has not begun. */
-  unloaded: 'aries-unloaded',
   /** To the front, when it opens a link: the number of threads. Each thread has its own link. */
   threads: 'aries-threads',
   /** To the front: the name of the link that it opens. To a pool: the name of a link that was lost. */
   link: 'aries-link',
   /** To the front: how many requests of the lost link had begun, in the order they were sent. */
   begun: 'aries-begun',
-  /** To the front, from pools and optionally from upstreams: see `parseLoad`. */
+  /** To the front, from pools and optionally from upstreams: see `parseLoad` and `LACKS_TASK`. */
   load: 'aries-load',
 } as const
 
 /** The task uses so much CPU time that it must not run beside workers. */
 export const HOLDS = '!'
+
+/**
+ * The value of `HEADER.load` beside `HEADER.fault`: the pool does not know the task, or its module does not load there. So
+ * the task has not begun. Fronts of every version keep that header from clients.
+ */
+export const LACKS_TASK = 'lacks-task'
 
 /** `Upgrade` protocol for a connection to a host or pool that carries many requests: see `MuxLink`. */
 export const LINK_PROTOCOL = 'aries-link'

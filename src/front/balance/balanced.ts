@@ -224,12 +224,17 @@ export abstract class BalancedPicker implements Picker, BalancedRequest {
     this.#avoid(picker.#slot)
     const slot = this.#choose()
     if (slot < 0 && !(mayWait && slot === FULL && this.#lacksCapacity)) return false
-    if (!this.#balance.retries.withdraw(cachedNowMs())) {
+    if (!this.payForRetry()) {
       if (slot >= 0) this.#balance.capacities?.release(slot)
       return false
     }
     this.#reserved = slot
     return true
+  }
+
+  /** False: the retry budget is used up. */
+  protected payForRetry(): boolean {
+    return this.#balance.retries.withdraw(cachedNowMs())
   }
 
   #send(slot: number): Target {

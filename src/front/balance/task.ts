@@ -1,7 +1,8 @@
+import { cachedNowMs } from '../../net/time.ts'
 import { NO_TARGET } from '../../placement/request-chooser.ts'
 import { kindOf } from '../../placement/route-failures.ts'
 import type { Work } from '../../sickness/sampler.ts'
-import { HEADER } from '../../wire/headers.ts'
+import { HEADER, LACKS_TASK } from '../../wire/headers.ts'
 import { fieldLines } from '../plan/field-lines.ts'
 import type { AttemptFailure, AttemptOutcome, Refusal } from '../plan/plan.ts'
 import type { Target } from '../plan/target.ts'
@@ -10,6 +11,8 @@ import type { Board, NodeView } from './board.ts'
 import type { Nodes } from './nodes.ts'
 
 const POLL_MS = 25
+/** For this time, a task avoids a node that has said that it lacks the task. */
+const LACKS_MS = 5_000
 
 /**
  * Lets tasks wait for a pool while the only node restarts, and for the address of a pool: the board has a new one a
@@ -66,6 +69,8 @@ export class TaskTargets {
   readonly #lines: string
   readonly #token: string
   readonly #bySlot: ({ readonly node: NodeView; readonly target: Target } | undefined)[] = []
+  /** Until when each node that lacks the task is avoided, by slot. */
+  readonly #lacksUntilMs = new Map<number, number>()
 
   /** `isProject`: the responses say which worker was called. */
   constructor(
@@ -90,6 +95,22 @@ export class TaskTargets {
     const target = this.#targetAt(node, node.poolPort)
     this.#bySlot[slot] = { node, target }
     return target
+  }
+
+  /** Remembers the node if its answer says that it lacks the task, and returns whether it does. */
+  noteLack({ target, fault, load }: AttemptOutcome): boolean {
+    if (fault === undefined || load !== LACKS_TASK) return false
+    const slot = this.#balance.nodes.slotOf(target.id)
+    if (slot !== undefined) this.#lacksUntilMs.set(slot, cachedNowMs() + LACKS_MS)
+    return true
+  }
+
+  /** The slots of the nodes that lack the task. Undefined: none is known. */
+  lacking(nowMs: number): Iterable<number> | undefined {
+    const slots = this.#lacksUntilMs
+    if (slots.size === 0) return undefined
+    for (const [slot, untilMs] of slots) if (untilMs <= nowMs) slots.delete(slot)
+    return slots.keys()
   }
 
   #targetAt({ id, host }: NodeView, port: number): Target {
@@ -119,6 +140,10 @@ export class TaskPicker extends BalancedPicker {
   readonly #balance: TaskBalance
   readonly #targets: TaskTargets
   #isDone = false
+  /** During a choice: the nodes that were tried or lack the task. */
+  #avoided: ReadonlySet<number> | undefined
+  /** The node of the last response lacks the task. */
+  #hasMetLack = false
 
   constructor(balance: TaskBalance, place: Place, targets: TaskTargets, path: string) {
     super(balance, place, 'task')
@@ -132,7 +157,21 @@ export class TaskPicker extends BalancedPicker {
     return { kind: `requests for ${this.#targets.task}\t${kindOf(this.path)}` }
   }
 
+  override get tried(): ReadonlySet<number> | undefined {
+    return this.#avoided ?? super.tried
+  }
+
+  /** If all nodes lack the task, one of them gives the client its error, and no second one is asked. */
   protected choose(nowMs: number): number {
+    const lacking = this.#targets.lacking(nowMs)
+    if (lacking === undefined) return this.#chooseUntried(nowMs)
+    this.#avoided = new Set([...lacking, ...(super.tried ?? [])])
+    const slot = this.#chooseUntried(nowMs)
+    this.#avoided = undefined
+    return slot === NO_TARGET && !this.#hasMetLack ? this.#chooseUntried(nowMs) : slot
+  }
+
+  #chooseUntried(nowMs: number): number {
     const { open, openCount } = this.#balance.board.prices
     const slot = this.#balance.chooser.choose(open, openCount[0]!, this, nowMs)
     return slot < 0 || this.#balance.poolWait.isKnown(slot) ? slot : NO_TARGET
@@ -147,6 +186,17 @@ export class TaskPicker extends BalancedPicker {
     this.forgetTried()
     // After the client has left, nothing would end the attempt, and it would count as in flight for ever.
     return waiting.then(() => (this.#isDone ? super.noTarget(slot, failure) : this.pick()))
+  }
+
+  override answered(outcome: AttemptOutcome): void {
+    // A request whose body is too large to repeat does not come to `refusal`.
+    this.#targets.noteLack(outcome)
+    super.answered(outcome)
+  }
+
+  /** All routes share the budget. A retry after a lack needs none, because later requests avoid that node. */
+  protected override payForRetry(): boolean {
+    return this.#hasMetLack || super.payForRetry()
   }
 
   override done(failure: AttemptFailure | undefined, ms: number, status: number): void {
@@ -177,8 +227,9 @@ export class TaskPicker extends BalancedPicker {
     return 'no node can run tasks at the moment; `aries status` shows the state of the nodes'
   }
 
-  /** A pool with a full queue, or whose module does not load, has not begun the task, so any method is safe to repeat. */
-  protected refusal({ fault, isUnloaded }: AttemptOutcome): Refusal | undefined {
-    return fault === 'ARIES_E_OVERLOADED' || isUnloaded ? 'not-begun' : undefined
+  /** A pool with a full queue, or that lacks the task, has not begun the task, so any method is safe to repeat. */
+  protected refusal(answer: AttemptOutcome): Refusal | undefined {
+    this.#hasMetLack = this.#targets.noteLack(answer)
+    return answer.fault === 'ARIES_E_OVERLOADED' || this.#hasMetLack ? 'not-begun' : undefined
   }
 }

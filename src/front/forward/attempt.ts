@@ -503,7 +503,6 @@ export class Attempt implements UpstreamUser, PoolWaiter {
       status === 429 || status === 503 ? response.fields.get('retry-after') : undefined
     const isCall = this.#head.carriesMessages && status === 200
     const grpcStatus = isCall ? (response.fields.get('grpc-status') ?? '') : undefined
-    const isUnloaded = fault !== undefined && response.fields.get(HEADER.unloaded) !== undefined
     const outcome = {
       target,
       status,
@@ -512,7 +511,6 @@ export class Attempt implements UpstreamUser, PoolWaiter {
       fault,
       load,
       called,
-      isUnloaded,
       retryAfter,
       grpcStatus,
     }

@@ -365,9 +365,9 @@ export class Exchange implements AttemptHandler, FileHandler, StepExchange, Body
   }
 
   responded(attempt: Attempt, outcome: AttemptOutcome): Refusal | 'unknown' | undefined {
-    const { status, fault } = outcome
+    const { fault } = outcome
     if (fault !== undefined && this.#isOutcomeUnknown(fault)) return 'unknown'
-    const refusal = mayBeRetried(status, attempt.picker)
+    const refusal = mayBeRetried(outcome, attempt.picker)
       ? this.#refusal(attempt, outcome)
       : undefined
     if (refusal !== undefined) return refusal

@@ -1,6 +1,7 @@
 /** Decides whether another attempt follows a failed one, or which error the client gets. */
 import type { AriesError } from '../../base/errors.ts'
 import type { Terms } from '../../route/step.ts'
+import { LACKS_TASK } from '../../wire/headers.ts'
 import { isMisleadingAfterRetry, isRepeatable, LostAttempts } from '../../wire/repeating.ts'
 import type {
   AttemptFailure,
@@ -35,8 +36,9 @@ export function retriedStatusesOf(terms: Terms): RetriedStatuses {
   return { statuses: new Set(retriedStatuses), retriesMax: statusRetriesMax }
 }
 
-/** Whether a response with this status may be dropped for another attempt. */
-export function mayBeRetried(status: number, picker: Picker): boolean {
+/** Whether this response may be dropped for another attempt. */
+export function mayBeRetried({ status, load }: AttemptOutcome, picker: Picker): boolean {
+  if (status === 404 && load === LACKS_TASK) return true
   return status >= 500 || (status >= 400 && picker.retried?.statuses.has(status) === true)
 }
 

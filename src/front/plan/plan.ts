@@ -41,8 +41,6 @@ export interface AttemptOutcome {
   readonly fault?: string | undefined
   readonly load?: string | undefined
   readonly called?: string | undefined
-  /** See `HEADER.unloaded`. */
-  readonly isUnloaded?: boolean
   /** `Retry-After` of a 429 or 503. */
   readonly retryAfter?: string | undefined
   /** `grpc-status` of a 200 to a gRPC call. Empty: it may come in the trailers. */

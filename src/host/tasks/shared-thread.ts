@@ -16,7 +16,7 @@ import {
 } from '../../base/errors.ts'
 import { Tokens } from '../../base/keys.ts'
 import { Port } from '../../base/port.ts'
-import { HEADER, LINK_PROTOCOL } from '../../wire/headers.ts'
+import { HEADER, LACKS_TASK, LINK_PROTOCOL } from '../../wire/headers.ts'
 import type { ParsedRequest } from '../../wire/http1/request-head.ts'
 import type { ResponseQuery } from '../../wire/rpc.ts'
 import type { ServerHandlers, Upgrade } from '../http/connection.ts'
@@ -171,7 +171,8 @@ class SharedThread implements ServerHandlers {
   }
 
   refuse(http: ServerExchange, error: AriesError): void {
-    sendError(http, this.#setup.node, error)
+    const headers = error.code === 'ARIES_E_NO_ROUTE' ? { [HEADER.load]: LACKS_TASK } : {}
+    sendError(http, this.#setup.node, error, headers)
   }
 
   /** Loads the modules of all tasks. One that does not load is reported with the requests for it. */

@@ -4,7 +4,7 @@ import { type AriesError, REQUEST_ID, requestIdOf, toAriesError } from '../../ba
 import { formatWorkerId, type WorkerId } from '../../base/identity.ts'
 import { limitError } from '../../base/limits.ts'
 import { type FirstClient, firstClientOf } from '../../wire/first-client.ts'
-import { HEADER, HOLDS } from '../../wire/headers.ts'
+import { HEADER, HOLDS, LACKS_TASK } from '../../wire/headers.ts'
 import { holderIn, type KeyedRequest } from '../../wire/idempotency-holder.ts'
 import type { Workers } from '../../worker/calls.ts'
 import { type Outgoing, setOutgoing } from '../../worker/connection.ts'
@@ -217,7 +217,7 @@ export class TaskRun implements TaskContext {
     this.note(thrown, 'task failed')
     const error = toAriesError(thrown, 'ARIES_E_TASK_FAILED')
     this.#countFailure(error)
-    const headers = thrown instanceof UnloadedError ? { [HEADER.unloaded]: '1' } : {}
+    const headers = thrown instanceof UnloadedError ? { [HEADER.load]: LACKS_TASK } : {}
     if (this.#http.answered) this.#http.destroy()
     else sendError(this.#http, this.node, error, headers)
     this.#responseOver()
