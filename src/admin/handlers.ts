@@ -51,7 +51,7 @@ export interface HandlerDeps {
   /** Only on a front: brings the notes up to date that need the file system. It waits for a second at most. */
   readonly refreshStatus?: () => Promise<void>
   /** Only on a node: why its code has not loaded. Empty: it has. */
-  readonly checkCode?: () => readonly string[]
+  readonly checkCode?: () => Promise<readonly string[]>
   /** Only on a front: replaces it with a new process and resolves with that process's pid. */
   readonly replace?: () => Promise<number>
   /** Only on a front: adds responses that a replaced process has cut to its metrics. */
@@ -131,9 +131,9 @@ export function handlersOf(
       return new RawAnswer(body, PAGE_HEADERS)
     },
     health: () => ({ status: 'ok' }),
-    ready: ({ needsCode }) => {
+    ready: async ({ needsCode }) => {
+      const codeNotes = (needsCode && (await checkCode?.())) || []
       const { ready: canServe, notes: problems, isWarmingUp } = view.self
-      const codeNotes = (needsCode && checkCode?.()) || []
       const ready = canServe && codeNotes.length === 0
       const notes = [...problems, ...codeNotes, ...(isWarmingUp ? ['it is warming up'] : [])]
       return jsonAnswer({ ready, notes }, ready ? 200 : 503)

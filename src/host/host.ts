@@ -15,7 +15,7 @@ import type { Store } from '../store/store.ts'
 import { HEADER, type HostAddress } from '../wire/headers.ts'
 import { Links } from '../wire/links.ts'
 import type { ResponseQuery } from '../wire/rpc.ts'
-import { applicationOf } from '../worker/application.ts'
+import { type ApplicationLoad, applicationOf } from '../worker/application.ts'
 import { BEFORE_DEPLOY, schemaOf } from '../worker/worker.ts'
 import { workersBy } from '../worker/workers.ts'
 import { Applications } from './applications/applications.ts'
@@ -355,6 +355,8 @@ export class Host {
     schema: async (of: { class: string }) => schemaOf(await this.#classes.load(of.class)) ?? [],
     /** Loads every class now. Rejects with the error of one that fails to load. */
     load: () => this.#classes.loadAll(),
+    /** See `ClassLoader.probe`. */
+    probe: ({ loads }: { loads: readonly ApplicationLoad[] }) => this.#classes.probe(loads),
     /** Runs the `BEFORE_DEPLOY` of each class. Rejects if one finds that its new code does not fit the stored data. Resolves with the workers whose data it will migrate. */
     'check-deploy': () => this.#checkDeploy(),
     /** New code is on trial, so all turns are counted for a while. */

@@ -279,7 +279,7 @@ export class Node {
   }
 
   /** Why the code of this node has not loaded. Empty: it has. */
-  checkCode(): string[] {
+  checkCode(): Promise<string[]> {
     return this.#parts.children.checkCode()
   }
 

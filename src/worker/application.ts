@@ -13,12 +13,21 @@ type NodeApp = HttpServer | RequestListener
 
 export type ApplicationSource = NodeApp | (() => NodeApp | Promise<NodeApp>)
 
+/** How the loader function of a class has ended. */
+export interface ApplicationLoad {
+  readonly class: string
+  /** Undefined: the application has loaded. */
+  readonly error?: string | undefined
+}
+
 /** The part of a host that runs applications as a process manager would. */
 export interface ApplicationManager {
   /** False: the class has `lifecycle: embedded` now. */
   isManaged(): boolean
   /** Calls `load` when the application may load. */
   load<T>(load: () => Promise<T>): Promise<T>
+  /** A load has ended, with any `lifecycle`. `failure` is undefined after a success. */
+  onLoadEnded(failure: { readonly error: unknown } | undefined): void
   /** Resolves when the responses that are running now have left the process. */
   untilResponsesEnd(): Promise<void>
 }
@@ -53,9 +62,17 @@ export class Application {
     if (this.server) return
     const load = async (): Promise<void> =>
       this.#adopt(await (this.#source as () => NodeApp | Promise<NodeApp>)())
-    this.#loading ??= (this.isManaged ? this.manager!.load(load) : load()).finally(() => {
-      this.#loading = undefined
-    })
+    this.#loading ??= (this.isManaged ? this.manager!.load(load) : load())
+      .then(
+        () => this.manager?.onLoadEnded(undefined),
+        (error: unknown) => {
+          this.manager?.onLoadEnded({ error })
+          throw error
+        },
+      )
+      .finally(() => {
+        this.#loading = undefined
+      })
     await this.#loading
   }
 

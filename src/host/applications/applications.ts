@@ -9,7 +9,7 @@ import type { ClassConfig } from '../../config/schema.ts'
 import type { ResponseQuery } from '../../wire/rpc.ts'
 import { type Application, applicationOf } from '../../worker/application.ts'
 import { RESTART_REASON, SERVICE_RESTART } from '../../worker/application-sockets.ts'
-import { describeLoadError } from '../authors/author-errors.ts'
+import { describeLoadError, messageOf } from '../authors/author-errors.ts'
 import type { ServedToHost } from '../control/control-loop.ts'
 import type { ClassLoader } from '../worker/class-loader.ts'
 import type { OpenWorker } from '../worker/open-worker.ts'
@@ -64,6 +64,11 @@ export class Applications {
     application.manager = {
       isManaged: () => this.#configOf(name).lifecycle !== 'embedded',
       load: (load) => this.#load(load),
+      onLoadEnded: (failure) =>
+        controlLoop.tell('application-load', {
+          class: name,
+          error: failure && messageOf(failure.error),
+        }),
       untilResponsesEnd: () => this.untilResponsesEnd(),
     }
     if (this.#isIsolated && this.#configOf(name).isolation === 'process') this.#ownClass = name

@@ -30,6 +30,9 @@ interface FoundModule {
 
 /** With these options, Node may load what it otherwise refuses. */
 const LOADER_OPTIONS = /(?:^|\s)(?:-r|--require|--import|--\S*loader|--\S*transform-types)\b/
+/** Code with these words may let `require` find packages in further places. */
+const SEARCH_PATHS =
+  /NODE_PATH|_initPaths|_nodeModulePaths|globalPaths|(?:module|main)\.paths|\._load\b/
 
 const order = workerData as FilesOrder
 const image = order.imageFile === undefined ? undefined : new CodeImage(order.imageFile)
@@ -102,13 +105,16 @@ async function certainFault(): Promise<string | undefined> {
   const [first, entry] = [...targets].find(([one]) => one.at === start + at) ?? []
   if (entry === undefined) return first && missing(homeUrl, first)
   const needed = new Set([entry])
+  const needsPackages =
+    order.isProbe && ![...modules.values()].some(({ text }) => SEARCH_PATHS.test(text))
   for (const url of needed) {
     // A package may teach `require` a dialect of JSON.
     if (url.endsWith('.json')) continue
     const found = modules.get(url)
     if (found?.syntaxError) return describeSyntaxError(fileURLToPath(url), found.syntaxError)
     for (const [each, target] of found?.targets ?? []) {
-      if (target === undefined && each.isStatic) return missing(url, each)
+      const mustExist = each.isStatic || (needsPackages && !/^[./]/.test(each.name))
+      if (target === undefined && mustExist && each.isCertain()) return missing(url, each)
       if (target !== undefined && !needed.has(target) && each.isCertain()) needed.add(target)
     }
   }
@@ -132,7 +138,7 @@ const hasOwnLoader =
   LOADER_OPTIONS.test(process.env['NODE_OPTIONS'] ?? '') ||
   [...modules.values()].some(({ text, parsed }) => changesLoading(text, parsed?.imports))
 const fault = hasOwnLoader ? undefined : await certainFault()
-if (!hasOwnLoader && fault === undefined) {
+if (!hasOwnLoader && fault === undefined && !order.isProbe) {
   for (const [key, record] of records) image?.put(key, record)
 }
 const files: ApplicationFiles = {

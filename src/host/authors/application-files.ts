@@ -24,6 +24,8 @@ export interface FilesOrder {
   readonly loader: string
   /** The descriptor of the code image. */
   readonly imageFile: number | undefined
+  /** The image stays as it is, and a package that `require` cannot find is a fault. */
+  readonly isProbe?: boolean
 }
 
 /** Undefined: no code is kept. It is read at once, because authors may change `process.argv`. */
@@ -44,6 +46,17 @@ export async function readApplication(
   if (!reading.has(workerClass)) reading.set(workerClass, filesOf({ file, loader, imageFile }))
   const { fault } = await reading.get(workerClass)!
   return fault && `the application of class ${name} does not load: ${fault}`
+}
+
+/** Resolves with the reason why the class's application cannot load on this machine, if its files show one. Never rejects. */
+export async function probeApplication(
+  file: string,
+  workerClass: object,
+): Promise<string | undefined> {
+  const loader = applicationOf(workerClass)?.loaderText
+  if (loader === undefined) return undefined
+  const files = await inThread({ file, loader, imageFile, isProbe: true }).catch(() => undefined)
+  return files?.fault
 }
 
 async function filesOf(order: FilesOrder): Promise<ApplicationFiles> {

@@ -9,6 +9,7 @@ import type { StoreTrouble } from '../../store/store.ts'
 import type { OwnerAddress } from '../../wire/headers.ts'
 import type { PrintedLine } from '../../wire/printed.ts'
 import type { Tally } from '../../wire/trial.ts'
+import type { ApplicationLoad } from '../../worker/application.ts'
 import type { KeyPage } from '../../worker/workers.ts'
 import type { HostSamples, HostStats, PoolStats } from './child-ipc.ts'
 
@@ -88,6 +89,8 @@ export interface ServedToHost extends ServedToChild<HostStats, { readonly sample
   cut(params: { readonly count: number; readonly why: string }): void
   /** A class of the host is of `workerFromNode`. `isLoading`: a move waits for its application to load. */
   application(params: { readonly isLoading: boolean }): void
+  /** The loader function of an application has ended. */
+  'application-load'(load: ApplicationLoad): void
   /** See `Store.onTrouble`. */
   'store-trouble'(params: { readonly trouble: StoreTrouble }): void
 }

@@ -6,11 +6,12 @@ import type { Logger } from '../../base/log.ts'
 import { isProjectFile } from '../../config/project.ts'
 import type { ClassConfig } from '../../config/schema.ts'
 import { SCHEMA_LENGTH_MAX, VERSION_MAX } from '../../store/class-version.ts'
+import type { ApplicationLoad } from '../../worker/application.ts'
 import { defaultOf } from '../../worker/author-import.ts'
 import type { SectionState } from '../../worker/state.ts'
 import type { WorkerClass } from '../../worker/worker.ts'
 import { schemaOf, sqlFunctionsOf } from '../../worker/worker.ts'
-import { readApplication } from '../authors/application-files.ts'
+import { probeApplication, readApplication } from '../authors/application-files.ts'
 import { describeLoadError, FailedModules } from '../authors/author-errors.ts'
 import { hasDurableSessions } from './sessions/session-log.ts'
 
@@ -137,6 +138,22 @@ export class ClassLoader {
       if (fault !== undefined) throw new AriesError('ARIES_E_WORKER_FAILED', fault)
     })
     await Promise.all(loading)
+  }
+
+  /**
+   * Like `loadAll`, for `/readyz?code`, so with every `lifecycle`. `loads`: of the applications that have run on this node.
+   * The others are judged by their files.
+   */
+  async probe(loads: readonly ApplicationLoad[]): Promise<void> {
+    const probing = Array.from(this.#configs, async ([name, { file }]) => {
+      const loaded = await this.load(name)
+      const load = loads.find((each) => each.class === name)
+      const fault = load ? load.error : await probeApplication(file, loaded)
+      if (fault === undefined) return
+      const message = `the application of class ${name} does not load: ${fault}`
+      throw new AriesError('ARIES_E_WORKER_FAILED', message)
+    })
+    await Promise.all(probing)
   }
 }
 

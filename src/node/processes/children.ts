@@ -167,12 +167,9 @@ export class Children {
   }
 
   /** Why the current processes have not loaded all modules of authors. Empty: they have, or no process runs. */
-  checkCode(): string[] {
-    const [host, pool] = [this.hosts.current, this.pools.current]
-    return [
-      host?.loadOutcome.check('workers', () => host.load()),
-      pool?.loadOutcome.check('tasks', () => pool.load({ classes: [], threads: 'none' })),
-    ].filter((note) => note !== undefined)
+  async checkCode(): Promise<string[]> {
+    const notes = await Promise.all([this.hosts.checkCode(), this.pools.current?.checkCode()])
+    return notes.filter((note) => note !== undefined)
   }
 
   async start(): Promise<void> {
@@ -234,9 +231,7 @@ export class Children {
       return
     }
     this.hosts.declare((generation) => releases.classesOf(generation, config))
-    for (const pool of this.pools.all) {
-      pool.tell('declare', { tasks: [...releases.tasksOf(pool.generation, config)] })
-    }
+    for (const pool of this.pools.all) pool.declare([...releases.tasksOf(pool.generation, config)])
   }
 
   /** A project that the configuration has only now. */

@@ -16,6 +16,7 @@ import { HEAP_USABLE, type MemoryUse } from '../../placement/memory-limits.ts'
 import type { StoreTrouble } from '../../store/store.ts'
 import type { OwnerAddress } from '../../wire/headers.ts'
 import type { PrintedLine } from '../../wire/printed.ts'
+import type { ApplicationLoad } from '../../worker/application.ts'
 import { ServerProcess } from './child.ts'
 import type { StartDeps } from './code-images.ts'
 import { LoopMean } from './loop-mean.ts'
@@ -91,6 +92,8 @@ export interface HostEvents {
   readonly down: (host: HostProcess, how: string, ranMs: number) => void
   /** It has reported how some of its work has fared. */
   readonly sampled?: (host: HostProcess, samples: HostSamples) => void
+  /** See `ServedToHost['application-load']`. */
+  readonly applicationLoad?: (load: ApplicationLoad) => void
   /** See `Store.onTrouble`. */
   readonly storeTrouble: (trouble: StoreTrouble) => void
   /** A worker in the process calls another worker and needs its owner. */
@@ -237,6 +240,7 @@ export class HostProcess extends ServerProcess<HostMethods> {
         this.hasApplication = true
         this.isLoadingApplication = isLoading
       },
+      'application-load': (load) => events.applicationLoad?.(load),
       limit: addLimitCount,
       turns: ({ tallies }) => deps.onTurns?.(init.generation, tallies),
       printed: ({ lines }) => events.printed(lines),
@@ -363,7 +367,7 @@ export class HostProcess extends ServerProcess<HostMethods> {
 
   /** Loads every class now. Rejects with the error of the first one that does not load. */
   async load(): Promise<void> {
-    await this.loadOutcome.follow(this.call('load')).finally(() => {
+    await this.call('load').finally(() => {
       this.hasLoaded = true
     })
     this.loopMean.restart()
@@ -387,6 +391,7 @@ export class HostProcess extends ServerProcess<HostMethods> {
   /** Sends changed routes to the process. */
   declare(classes: Config['classes']): void {
     this.#versions.clear()
+    this.loadOutcome.forget()
     this.#classes = [...classes.keys()]
     this.tell('declare', { classes: [...classes] })
   }

@@ -11,6 +11,7 @@ import type { HostMethods } from '../../host/main.ts'
 import { cheapestHost, isBusy } from '../../placement/host-balance.ts'
 import type { HostAddress } from '../../wire/headers.ts'
 import type { ProcessInfo } from '../../wire/rpc.ts'
+import type { ApplicationLoad } from '../../worker/application.ts'
 import { READY_TIMEOUT_MS } from './child.ts'
 import type { StartDeps } from './code-images.ts'
 import { type HostEvents, HostProcess, type HostTotals, totalOf } from './host-process.ts'
@@ -72,6 +73,8 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
   readonly #knownVersions = new Map<string, number>()
   /** The starts of `hostWith`, by generation. */
   readonly #starts = new Map<number, Promise<HostProcess>>()
+  /** The last load of each application on this node, by class. It outlasts the process of an isolated worker. */
+  readonly #applicationLoads = new Map<string, ApplicationLoad & { readonly generation: number }>()
   #hasHadWorker = false
   /** When the incarnation was last confirmed, by the machine's clock. */
   #readLeaseMs: number | undefined
@@ -371,6 +374,8 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
   }
 
   declare(classesOf: (generation: number) => Config['classes']): void {
+    for (const name of this.#applicationLoads.keys())
+      if (!classesOf(this.generation).has(name)) this.#applicationLoads.delete(name)
     for (const host of this.all) host.declare(classesOf(host.generation))
   }
 
@@ -426,8 +431,28 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
     return new HostProcess(
       this.deps,
       { setup, generation, memoryMb, ...(onlyWorker && { onlyWorker }) },
-      { ...this.#events, down: this.#down.bind(this) },
+      {
+        ...this.#events,
+        down: this.#down.bind(this),
+        applicationLoad: (load) => {
+          const before = this.#applicationLoads.get(load.class)
+          if (before?.generation === generation && before.error === load.error) return
+          this.#applicationLoads.set(load.class, { ...load, generation })
+          this.current?.loadOutcome.forget()
+        },
+      },
     )
+  }
+
+  /** Why not all classes and their applications load in the current process. Undefined: they do, or none runs. */
+  async checkCode(): Promise<string | undefined> {
+    const host = this.current
+    return host?.loadOutcome.check('workers', () => {
+      const loads = [...this.#applicationLoads.values()]
+      return host.call('probe', {
+        loads: loads.filter((load) => load.generation === host.generation),
+      })
+    })
   }
 
   protected override async launch(host: HostProcess): Promise<void> {

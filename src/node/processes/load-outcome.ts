@@ -1,53 +1,68 @@
 import type { Logger } from '../../base/log.ts'
-import type { World } from '../../base/world.ts'
+import { sleep, type World } from '../../base/world.ts'
 
 /** A load that has failed is repeated after this time at the earliest. */
 const RETRY_MS = 5_000
+/** How long a probe waits for a load. Kubernetes gives up after a second. */
+const WAIT_MS = 500
+
+interface Load {
+  readonly ended: Promise<unknown>
+  hasSucceeded?: boolean
+  failure?: { readonly why: string; readonly retryMs: number } | undefined
+}
 
 /** Whether a host or pool has loaded all modules of its authors, for `/readyz?code`. */
 export class LoadOutcome {
   readonly #deps: { readonly log: Logger; readonly world: World }
-  #hasSucceeded = false
-  #failure: { readonly why: string; retryMs: number } | undefined
+  /** The latest load of the modules that are declared now. */
+  #load: Load | undefined
   #loggedWhy: string | undefined
 
   constructor(deps: { readonly log: Logger; readonly world: World }) {
     this.#deps = deps
   }
 
-  /** Settles like `loading`. */
-  async follow(loading: Promise<void>): Promise<void> {
-    try {
-      await loading
-      this.#hasSucceeded = true
-    } catch (error) {
-      const retryMs = this.#deps.world.clock.nowMs() + RETRY_MS
-      this.#failure = { why: (error as Error).message, retryMs }
-      throw error
+  /** The last failure counts until `loading` has ended. */
+  follow(loading: Promise<void>): Load {
+    const load: Load = {
+      failure: this.#load?.failure && { ...this.#load.failure, retryMs: Number.POSITIVE_INFINITY },
+      ended: loading.then(
+        () => {
+          load.hasSucceeded = true
+        },
+        (error: Error) => {
+          load.failure = { why: error.message, retryMs: this.#deps.world.clock.nowMs() + RETRY_MS }
+        },
+      ),
     }
+    this.#load = load
+    return load
   }
 
-  /**
-   * Says why not all modules are loaded. Undefined: they are. After a failure it calls `loadAgain` now and then, because
-   * the route of the broken module may be gone.
-   */
-  check(what: 'workers' | 'tasks', loadAgain: () => Promise<void>): string | undefined {
-    if (this.#hasSucceeded) return undefined
+  /** The routes have changed, so the last load says nothing. */
+  forget(): void {
+    this.#load = undefined
+  }
+
+  /** Says why not all modules are loaded. Undefined: they are. It calls `load` if nothing is known, and now and then after a failure. */
+  async check(what: 'workers' | 'tasks', load: () => Promise<void>): Promise<string | undefined> {
     const { log, world } = this.#deps
-    const failure = this.#failure
-    if (failure === undefined) return `the code of its ${what} is loading`
-    if (failure.why !== this.#loggedWhy) {
-      this.#loggedWhy = failure.why
+    let last = this.#load
+    if (last?.hasSucceeded) return undefined
+    if (!last || (last.failure && world.clock.nowMs() >= last.failure.retryMs))
+      last = this.follow(load())
+    await Promise.race([last.ended, sleep(world.clock, WAIT_MS)])
+    if (last.hasSucceeded) return undefined
+    if (last.failure === undefined) return `the code of its ${what} is loading`
+    const { why } = last.failure
+    if (why !== this.#loggedWhy) {
+      this.#loggedWhy = why
       log.error(
-        { why: failure.why },
+        { why },
         `this node fails /readyz?code, because the code of its ${what} does not load`,
       )
     }
-    if (world.clock.nowMs() >= failure.retryMs) {
-      failure.retryMs = Number.POSITIVE_INFINITY
-      loadAgain().catch(() => undefined)
-    }
-    // The error may quote secrets, and `/readyz` needs no key.
     return `the code of its ${what} does not load; its log has the error`
   }
 }

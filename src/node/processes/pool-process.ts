@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from 'node:util'
 import { entryUrl } from '../../base/child-process.ts'
 import { addLimitCount } from '../../base/limits.ts'
 import type { ResolveOwner } from '../../host/calls/caller.ts'
@@ -40,6 +41,7 @@ export class PoolProcess extends ServerProcess<PoolMethods> {
   stats: PoolStats = IDLE
   /** It has ended by itself. */
   crashed = false
+  #tasks: PoolSetup['tasks']
 
   constructor(deps: StartDeps, { setup, generation }: PoolInit, events: PoolEvents) {
     super(deps, generation, {
@@ -52,6 +54,7 @@ export class PoolProcess extends ServerProcess<PoolMethods> {
         events.down(this, how, ranMs)
       },
     })
+    this.#tasks = setup.tasks
     this.ipc.serve<Omit<ServedToPool, 'ready'>>({
       resolve: ({ id, suspect }) => events.resolve(id, suspect),
       list: ({ page }) => events.list(page),
@@ -67,7 +70,23 @@ export class PoolProcess extends ServerProcess<PoolMethods> {
 
   /** Loads every task now. Rejects with the error of a task that does not load. */
   load(params: Parameters<PoolMethods['load']>[0]): Promise<void> {
-    return this.loadOutcome.follow(this.call('load', params))
+    const loading = this.call('load', params)
+    this.loadOutcome.follow(loading)
+    return loading
+  }
+
+  /** Why not all tasks load. Undefined: they do. */
+  checkCode(): Promise<string | undefined> {
+    return this.loadOutcome.check('tasks', () =>
+      this.call('load', { classes: [], threads: 'none' }),
+    )
+  }
+
+  /** Sends changed routes to the process. */
+  declare(tasks: PoolSetup['tasks']): void {
+    if (!isDeepStrictEqual(tasks, this.#tasks)) this.loadOutcome.forget()
+    this.#tasks = tasks
+    this.tell('declare', { tasks })
   }
 
   protected get reportedResponses(): number {
