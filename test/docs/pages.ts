@@ -16,6 +16,6 @@ export interface Block {
 
 export function blocksOf(page: string): Block[] {
   return Array.from(read(page).matchAll(FENCED), ([, language = '', code = '']) => {
-    return { language, code, file: /^(?:\/\/|#) (\S+\.\w+)\n/.exec(code)?.[1] }
+    return { language, code, file: /^(?:\/\/|#) (\S+\.\w+)(?:, for \S+)?\n/.exec(code)?.[1] }
   })
 }

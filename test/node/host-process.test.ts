@@ -1,7 +1,9 @@
 /** The order in which a node handles the messages of a host. */
+
 import { setImmediate as turn } from 'node:timers/promises'
 import t from 'tap'
 import { realWorld } from '../../src/base/world.ts'
+import { CodeImages } from '../../src/node/processes/code-images.ts'
 import { HostProcess } from '../../src/node/processes/host-process.ts'
 import { log } from '../helpers/log.ts'
 
@@ -14,7 +16,7 @@ async function opening(...reads: object[][]): Promise<unknown[]> {
   const seen: unknown[] = []
   const events = { arrived: () => seen.push('arrived'), gone: () => seen.push('gone') }
   const init = { setup: { host: 1, classes: [] }, memoryMb: 100 }
-  const deps = { log, world: realWorld, images: { of: () => 0, openScratchFile: () => 0 } }
+  const deps = { log, world: realWorld, images: new CodeImages(() => 0) }
   const host = new HostProcess(deps as never, init as never, events as never)
   host.port = 1
   void host.open({ id, epoch: 1 } as never).then((isOpen) => seen.push(isOpen))
