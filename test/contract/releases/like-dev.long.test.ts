@@ -19,10 +19,10 @@ fronts:
   - { id: f2, host: 127.0.0.1, gossip: ${ports[2]}, admin: ${ports[3]} }
 nodes: [{ id: n1, host: 127.0.0.1, gossip: ${ports[4]}, admin: ${ports[5]}, data: ${ports[6]} }]
 `
-const LINKED = 'linkedFolders: [./uploads/, dist/images]'
+const LINKED = { edition: 2, push: { linkedFolders: ['./uploads/', 'dist/images'] } }
 
-function configure(lines: string, routes = ''): void {
-  const text = `${lines}
+function configure(settings: object, routes = ''): void {
+  const text = `${stringify({ log: { level: 'info' }, ...settings })}
 store: sqlite:../data/aries.db
 gossip: { preset: lan }
 front: { shards: 1 }
@@ -99,7 +99,7 @@ const NOT_HASHED = [
 ]
 
 await step('without an edition, code and files are as in 0.7.0', async (t) => {
-  configure('')
+  configure({})
   build('zero', ['assets/index-Zz00aZ0c.js'])
   await fleet.push()
   build('one', [...HASHED, ...NOT_HASHED])
@@ -109,7 +109,7 @@ await step('without an edition, code and files are as in 0.7.0', async (t) => {
 })
 
 await step('in edition 2, code works in its release, also if only that line is new', async (t) => {
-  configure('edition: 2')
+  configure({ edition: 2 })
   await fleet.push()
   t.same(await fromCode(), ['one, production', 'one, production'])
   t.equal(await get(web1, '/assets/index-Zz00aZ0c.js'), '404', 'what was gone does not return')
@@ -125,14 +125,14 @@ await step('a linked folder cannot be a place of Aries', async (t) => {
     ['data/aries.db', /f1, f2, n1: .*aries.db is the place of the store/],
     ['other', /f2: .*other is the place of the releases/],
   ] as const) {
-    configure(`edition: 2\npush: { linkedFolders: [${folder}] }`)
+    configure({ edition: 2, push: { linkedFolders: [folder] } })
     t.match(await fleet.aries('push', '--trial', '0'), { code: 1, stderr }, folder)
   }
   t.notOk(existsSync(fleet.pathOn('b', 'data/aries.db')), 'a refused folder is not made')
 })
 
 await step('all fronts serve the assets of both releases, from the start of a push', async (t) => {
-  configure(`edition: 2\npush: { ${LINKED} }`)
+  configure(LINKED)
   build('two', ['assets/index-Dk29xQ7b.js', 'app.js'])
   fleet.write({ 'dist/app.js.gz': gzipSync('an earlier build') })
   utimesSync(join(fleet.project, 'dist/app.js.gz'), 1e9, 1e9)
@@ -169,7 +169,7 @@ await step('linked folders are written and served, and outlive releases', async 
 })
 
 await step('what another release protects is not served', async (t) => {
-  configure(`edition: 2\npush: { ${LINKED} }`, '\n  - { path: /admin/*, respond: { status: 403 } }')
+  configure(LINKED, '\n  - { path: /admin/*, respond: { status: 403 } }')
   build('three', ['admin/index-C7g2bY1d.js', 'assets/index-C7g2bY1d.js'])
   await fleet.push()
   t.equal((await fleet.aries('rollback', '--yes')).code, 0)
@@ -192,18 +192,27 @@ await step('after a rollback, a later date gets the file', async (t) => {
 await step('a push without the build asks, and old assets end in time', async (t) => {
   const stop = watch(web1, ['/'])
   rmSync(join(fleet.project, 'dist'), { recursive: true })
-  configure('edition: 2')
+  configure({ edition: 2 })
   const question = /This removes the files of the route .*\/\*, which had traffic/
   t.match(await fleet.aries('push', '--trial', '0'), { code: 2, stderr: question })
   fleet.write({ 'dist/.gitkeep': '' })
-  configure('edition: 2\npush: { linkedFolders: [dist/media/images] }')
+  configure({ edition: 2, push: { linkedFolders: ['dist/media/images'] } })
   t.match(await fleet.aries('push', '--trial', '0'), { code: 2, stderr: question }, 'it is empty')
   t.same(await stop(), ['two'])
-  configure('edition: 2\npush: { missingFiles: warn, keepAssetsMs: 1ms, nodeEnv: staging }')
+  configure({ edition: 2, push: { missingFiles: 'warn', keepAssetsMs: 1, nodeEnv: 'staging' } })
   t.match(await fleet.aries('push', '--trial', '0'), {
     code: 0,
     stderr: 'warning: this removes the files of the route',
   })
   t.same(await onBoth('/assets/index-Dk29xQ7b.js'), ['404', '404'])
   t.same(await fromCode(), ['three, staging', 'three, staging'])
+})
+
+await step('settings take the defaults of the edition back', async (t) => {
+  configure({
+    edition: 2,
+    push: { workingDirectory: 'member', rollout: 'serial', sparePackages: 'travel' },
+  })
+  await fleet.push()
+  t.same(await fromCode(), ['no views, production', 'no views, production'])
 })
