@@ -55,6 +55,15 @@ const STEADY_TARGETS = 10
 /** The peak of the responses fades over so many targets. */
 const PEAK_TARGETS = 60
 
+/**
+ * - `open`: nothing shows that the servers are full.
+ * - `trial`: a cut of the limit is finding that out.
+ * - `overrun`: they count as full after a leap of the requests, and a trial will follow.
+ * - `full`: more requests in flight have brought no more responses.
+ * - `retrial`: they count as full while a cut checks that.
+ */
+type State = 'open' | 'trial' | 'overrun' | 'full' | 'retrial'
+
 interface Trial {
   readonly limit: number
   /** The requests in flight before the cut, and samples of them. */
@@ -72,8 +81,6 @@ interface Trial {
 }
 
 export class CapacityJudge {
-  /** Whether more requests in flight have brought no more responses. A trial has shown that, or is about to check it. */
-  isFull = false
   /** So many requests in flight have had no queue. Bases are measured with no more. */
   calmInFlight = 0
   /** How often the servers have proved slower than their base. */
@@ -82,6 +89,8 @@ export class CapacityJudge {
   readonly #recent: RecentLatency
   readonly #inFlight: InFlight
   readonly #samples: LatencySamples
+  #state: State = 'open'
+  /** The cut of the states `trial` and `retrial`. */
   #trial: Trial | undefined
   /** The open limit of this round trip, and the requests in flight that the next one doubles. */
   #round = { limit: 0, inFlight: 0, sinceMs: 0, responses: 0 }
@@ -100,8 +109,6 @@ export class CapacityJudge {
   /** The requests and the responses since the judge last looked. */
   #requests = 0
   #responses = 0
-  /** Whether the servers count as full because they are overrun, and no trial has confirmed that yet. */
-  #awaitsTrial = false
   /** The responses for each millisecond when the servers proved full. */
   #provenRate = 0
   /** Their highest rate since the servers began to count as full. Further trials do not lower it. */
@@ -133,17 +140,22 @@ export class CapacityJudge {
   }
 
   assume(calmInFlight: number, slowdowns: number, isFull: boolean): void {
-    Object.assign(this, { calmInFlight, slowdowns, isFull })
+    Object.assign(this, { calmInFlight, slowdowns })
+    this.#state = isFull ? 'full' : 'open'
     this.#provenRate = this.#recent.rate
   }
 
+  get isFull(): boolean {
+    return this.#state !== 'open' && this.#state !== 'trial'
+  }
+
   get isCutting(): boolean {
-    return this.#trial !== undefined
+    return this.#state === 'trial' || this.#state === 'retrial'
   }
 
   /** Whether the servers are full, or a trial is finding that out. */
   get isCongested(): boolean {
-    return this.isFull || this.isCutting
+    return this.#state !== 'open'
   }
 
   /** The most requests in flight. The limits of several fronts converge by the 1. */
@@ -226,8 +238,7 @@ export class CapacityJudge {
     const isSurge = this.#hasRisen && this.#demand > RISE_FACTOR * this.#peakRate
     if (!isSwamped || this.#recent.ms === 0 || !(this.isFull || isSurge)) return
     if (!this.isFull) this.#provenRate = this.#recent.rate
-    this.isFull = true
-    this.#awaitsTrial = false
+    this.#state = this.isCutting ? 'retrial' : 'full'
     this.#queuedMs = this.#delayedMs = nowMs
   }
 
@@ -306,10 +317,9 @@ export class CapacityJudge {
    * limit has swamped them.
    */
   #isOverrun(waiting: number): boolean {
-    const { baseMs, ms, rate } = this.#recent
+    const { baseMs, ms } = this.#recent
     if (!this.#isClearlyDelayed(baseMs, ms) || !this.#isDelayShort || this.#trialInFlightMin > 0)
       return false
-    const hasFallen = CLEAR_FACTOR * rate <= this.#usualRate
     const hasLeapt =
       this.#demand > LEAP_FACTOR * this.#usualRate + LEAP_REQUESTS_MIN / this.#targetMs
     const { size } = this.#inFlight.all
@@ -317,7 +327,7 @@ export class CapacityJudge {
     const kind = this.#delayedKind
     const isOwnDelay =
       kind?.hasCalmBase === true && kind.requests >= DELAYED_PART * (size + waiting)
-    return hasLeapt && isOwnDelay && !hasFallen && waiting >= size
+    return hasLeapt && isOwnDelay && waiting >= size
   }
 
   /** Only quick requests show a delay clearly. Long ones often seem delayed by chance. */
@@ -326,7 +336,7 @@ export class CapacityJudge {
   }
 
   #presumeFull(nowMs: number): void {
-    this.isFull = this.#awaitsTrial = true
+    this.#state = 'overrun'
     this.#provenRate = this.#recent.rate
     this.#delayedMs = this.#triedMs = nowMs
   }
@@ -375,10 +385,9 @@ export class CapacityJudge {
     const inFlight = sent.find(({ isAnswered }) => isAnswered)?.inFlight ?? 0
     if (inFlight < this.#trialInFlightMin || this.#heardSentMs < this.#triedMs) return false
     // A trial holds requests back for about one latency. If that is long, more requests must have come, and must still be piling up.
-    const growth = this.#trialInFlightMin > 0 ? 2 : CLEAR_FACTOR
     const hasGrown = this.#hasRisen && this.#longRate >= this.#usualRate
     const isPilingUp =
-      (hasGrown || this.#hasManyHeavy) && this.#inFlight.all.size >= growth * inFlight
+      (hasGrown || this.#hasManyHeavy) && this.#inFlight.all.size >= CLEAR_FACTOR * inFlight
     if (!this.#isDelayShort && !isPilingUp) return false
     const more = sent
       .filter((entry) => entry.inFlight >= SAME_PART * inFlight)
@@ -397,10 +406,10 @@ export class CapacityJudge {
     // A successor begins with the congestion of its predecessor. A pause of the servers does not end it.
     this.#delayedMs ??= nowMs
     if ((isHolding ? this.#heardMs : nowMs) - this.#delayedMs > 2 * deadlineMs) {
-      this.isFull = this.#awaitsTrial = false
+      this.#state = 'open'
     } else if (
       isHolding &&
-      (hasFallen || this.#awaitsTrial) &&
+      (hasFallen || this.#state === 'overrun') &&
       nowMs - this.#triedMs > this.#targetMs
     )
       this.#beginTrial(nowMs, false)
@@ -411,7 +420,8 @@ export class CapacityJudge {
     const { rate, ms, baseMs } = this.#recent
     const oldMs = nowMs - 2 * Math.max(ms, this.#targetMs)
     // A deep backlog that has doubled within one round trip is evidence by itself, and its trial would come too late.
-    if (this.#isDeep && size >= 2 * this.#heardInFlight) this.isFull = true
+    const isEvident = this.#isDeep && size >= 2 * this.#heardInFlight
+    this.#state = this.isFull || isEvident ? 'retrial' : 'trial'
     let graceMs = 0
     for (const { clientClass, expectedMs } of this.#hasManyHeavy ? this.#inFlight.all : [])
       if (clientClass >= HEAVY) graceMs = Math.max(graceMs, 2 * expectedMs)
@@ -480,8 +490,7 @@ export class CapacityJudge {
     waiting: number,
   ): void {
     this.#trial = undefined
-    this.#awaitsTrial = false
-    this.isFull = isFull
+    this.#state = isFull ? 'full' : 'open'
     this.#provenRate = this.#recent.rate
     this.#delayedMs = this.#triedMs = nowMs
     this.#trialInFlightMin = isFull || isRenewal ? 0 : CLEAR_FACTOR * uncutLimit
