@@ -1,4 +1,5 @@
 /** The host's port: requests with an `aries-worker` header, and upgrades for sessions and moves. */
+
 import type { Duplex } from 'node:stream'
 import { AriesError, REQUEST_ID, requestIdOf, toAriesError } from '../base/errors.ts'
 import { formatWorkerId, parseWorkerId } from '../base/identity.ts'
@@ -6,12 +7,19 @@ import type { Tokens } from '../base/keys.ts'
 import type { ListenPlace } from '../base/listen.ts'
 import type { Logger } from '../base/log.ts'
 import type { Clock } from '../base/world.ts'
-import { formatOwner, HEADER, LINK_PROTOCOL, type OwnerAddress } from '../wire/headers.ts'
+import {
+  formatOwner,
+  HEADER,
+  LINK_PROTOCOL,
+  OWN_WAIT_PART,
+  type OwnerAddress,
+} from '../wire/headers.ts'
 import type { ParsedRequest } from '../wire/http1/request-head.ts'
 import { holderIn } from '../wire/idempotency-holder.ts'
 import { isNotOwner } from '../wire/repeating.ts'
 import { callerIn, parseChain } from '../worker/call-chain.ts'
 import { leanParts } from '../worker/lean-response.ts'
+import type { Worker } from '../worker/worker.ts'
 import type { Applications } from './applications/applications.ts'
 import { checkKey } from './calls/caller.ts'
 import type { Forwarder, RequestForMovedWorker } from './forwarder.ts'
@@ -56,6 +64,7 @@ class WorkerRequest extends RequestMail implements RequestForMovedWorker {
   /** The client has disconnected. */
   abandoned = false
   readonly #deps: RequestDeps
+  readonly #blockingMsBefore: number
 
   constructor(
     deps: RequestDeps,
@@ -66,6 +75,7 @@ class WorkerRequest extends RequestMail implements RequestForMovedWorker {
     super(deps, worker, request)
     this.http = http
     this.#deps = deps
+    this.#blockingMsBefore = this.#blockingMs
     http.onGone = () => {
       this.abandoned = !http.hasWrongLength
       this.onGone()
@@ -100,6 +110,22 @@ class WorkerRequest extends RequestMail implements RequestForMovedWorker {
   get #ownerLine(): string {
     const claim = claimIn(this.http, this.#deps)
     return claim === undefined ? '' : `${HEADER.owner}: ${claim};${this.worker!.epoch}\r\n`
+  }
+
+  get latencyTarget(): string | undefined {
+    return this.http.head.fields.get(HEADER.wait)
+  }
+
+  get #blockingMs(): number {
+    return this.worker?.blockingMs?.get(this.latencyTarget ?? '') ?? 0
+  }
+
+  /** A front can shorten only the wait behind the requests that it holds back, and not that for alarms or other workers. */
+  override run(instance: Worker): unknown {
+    const blockedMs = this.#blockingMs - this.#blockingMsBefore
+    const waitMs = this.worker!.turnEndedMs - this.arrivedMs
+    if (waitMs >= 1 && blockedMs >= OWN_WAIT_PART * waitMs) this.http.reportWait(waitMs)
+    return super.run(instance)
   }
 
   succeed(result: unknown): void {

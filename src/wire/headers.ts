@@ -67,7 +67,15 @@ export const HEADER = {
   begun: 'aries-begun',
   /** To the front, from pools and optionally from upstreams: see `parseLoad` and `LACKS_TASK`. */
   load: 'aries-load',
+  /**
+   * To a pool or host: the latency target of the route. To the front: the milliseconds that the request has waited for its
+   * turn, or for a thread of its own, behind requests with the same target. A host says nothing if there was no wait.
+   */
+  wait: 'aries-wait',
 } as const
+
+/** A wait is reported only if requests with the same target have caused this part of it. The judge sees other waits whole. */
+export const OWN_WAIT_PART = 0.75
 
 /** The task uses so much CPU time that it must not run beside workers. */
 export const HOLDS = '!'

@@ -270,3 +270,26 @@ t.test('a flood of new paths pushes out no known kind', async (t) => {
   t.equal(respond('/api/search/7?q=x'), 'GET /api/search/*?q=* at /*')
   t.equal(respond('/blog/unseen'), 'GET /blog… at /*')
 })
+
+t.test('requests that get no response do not keep a known queue closed', async (t) => {
+  const clock = new VirtualClock()
+  const gate = new LatencyGate(clock, 1_000)
+  const decisions: boolean[] = []
+  const onDecided = (isAdmitted: boolean): void => void decisions.push(isAdmitted)
+  const request = {
+    priority: 'normal',
+    client: '',
+    kinds: ['/'],
+    key: 'a',
+    queue: 'a',
+    onDecided,
+  } as const
+  const burst = Array.from({ length: 8 }, () => gate.enter(request, true))
+  for (const [i, entry] of burst.entries()) gate.answered(entry, 100, 100 * i)
+  for (let i = 0; i < 5; i++) gate.enter(request, true)
+  gate.enter(request)
+  t.same(decisions, [], 'the queue stands')
+  while (decisions.length === 0) clock.step()
+  t.same(decisions, [true])
+  t.ok(clock.nowMs() < 4_000)
+})

@@ -134,3 +134,20 @@ t.test('a pool whose first requests wait is not warm, although it uses no CPU ti
   skipsWaits = false
   t.ok(waitedMs > 4_000, `it has waited for ${waitedMs} ms`)
 })
+
+t.test('a run with a thread of its own tells its wait, if the front asks', async (t) => {
+  const pools = poolsOf(t, false)
+  await pools.start()
+  const waitOf = async (more = {}): Promise<string | null> => {
+    const headers = { 'aries-task': 'hello', connection: 'close', ...more }
+    const answer = await fetch(`http://127.0.0.1:${pools.port}/hello`, { headers })
+    await answer.text()
+    return answer.headers.get('aries-wait')
+  }
+  t.equal(await waitOf(), null)
+  t.match(await waitOf({ 'aries-wait': '1' }), /^\d+$/)
+  await until(
+    'the task shares a thread',
+    async () => (await waitOf({ 'aries-wait': '1' })) === null,
+  )
+})

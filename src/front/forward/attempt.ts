@@ -497,7 +497,7 @@ export class Attempt implements UpstreamUser, PoolWaiter {
   /** Reports the response to the exchange. Counts it unless the result is `unknown`. */
   #report(response: ParsedResponse, status = response.status): Refusal | 'unknown' | undefined {
     const { target } = this
-    const { owner, fault, load, called } = response
+    const { owner, fault, load, called, wait } = response
     const waitedMs = this.#sentMs === 0 ? 0 : cachedNowMs() - this.#sentMs
     const retryAfter =
       status === 429 || status === 503 ? response.fields.get('retry-after') : undefined
@@ -511,6 +511,7 @@ export class Attempt implements UpstreamUser, PoolWaiter {
       fault,
       load,
       called,
+      wait,
       retryAfter,
       grpcStatus,
     }

@@ -66,6 +66,11 @@ export class FrontGates {
     return this.#routes.get(route)?.refusals(this.clock.nowMs())
   }
 
+  /** Whether most responses of the route have missed its target for long. */
+  isMostlyLate(route: string, targetMs: number): boolean {
+    return this.#routes.get(route)?.isMostlyLate(targetMs, this.clock.nowMs()) === true
+  }
+
   /** Sets the gauges of the routes. */
   addTo({ routes }: TrafficSum): void {
     for (const [route, { capacityPerSecond, isTooSlow }] of this.#routes) {
@@ -102,6 +107,7 @@ export class ShardAtGates {
   }
 
   receive(events: readonly GateEvent[]): void {
+    const nowMs = this.#gates.clock.nowMs()
     for (const event of events) {
       if (event[0] === 'enter') {
         this.#enter(event)
@@ -113,10 +119,13 @@ export class ShardAtGates {
       const { open, record, entry } = request
       if (event[0] !== 'queued') this.#requests.delete(event[1])
       if (event[0] === 'queued') open.gate.queued(entry)
-      else if (event[0] === 'left') open.gate.leave(entry, event[2])
-      else {
-        open.gate.answered(entry, event[2])
+      else if (event[0] === 'left') {
+        open.gate.leave(entry, event[2])
+        if (event[2]) record.onEnd(entry.kind, true, nowMs)
+      } else {
+        open.gate.answered(entry, event[2], event[3])
         record.onResponse(entry.kind, open.gate.targetMs)
+        record.onEnd(entry.kind, event[2] > open.gate.targetMs, nowMs)
       }
       this.#use(open)
     }
@@ -129,7 +138,7 @@ export class ShardAtGates {
     this.#requests.clear()
   }
 
-  #enter([, id, gateId, route, priority, client, kinds, key, wasSent]: Arrival): void {
+  #enter([, id, gateId, route, priority, client, kinds, key, wasSent, queue]: Arrival): void {
     const open = this.#gates.gateOf(gateId)
     const record = this.#gates.recordOf(route)
     const { gate } = open
@@ -139,11 +148,11 @@ export class ShardAtGates {
         this.#decisions.push([id])
         return
       }
-      open.capacityPerSecond = 1_000 * gate.model.recent.rate
+      open.capacityPerSecond = 1_000 * gate.rateFor(entry)
       this.#requests.delete(id)
       this.#decisions.push([id, record.onRefused(entry, open, this.#gates.clock.nowMs())])
     }
-    const entry = gate.enter({ priority, client, kinds, key, onDecided }, wasSent)
+    const entry = gate.enter({ priority, client, kinds, key, queue, onDecided }, wasSent)
     if (entry.state !== 'over') this.#requests.set(id, { open, record, entry })
     this.#use(open)
   }
@@ -172,7 +181,6 @@ export class ShardAtGates {
 function stateOf({ gate, capacityPerSecond }: OpenGate, shards: number): GateState {
   // As a power of two, it seldom changes.
   const allowance = Math.floor(2 ** Math.floor(Math.log2(gate.allowance / shards)))
-  const { isCongested } = gate.model.judge
-  const load = gate.isOverloaded ? 'overloaded' : isCongested ? 'congested' : 'calm'
+  const load = gate.isOverloaded ? 'overloaded' : gate.isCongested ? 'congested' : 'calm'
   return { allowance, load, capacityPerSecond }
 }

@@ -5,6 +5,8 @@ import type { Kind, KindOfRequest } from './request-kinds.ts'
 export interface GatedRequest extends KindOfRequest {
   readonly priority: Priority
   readonly client: string
+  /** Names the queue that it will meet, if Aries measures the waits there. */
+  readonly queue?: string | undefined
   /** Called once, unless it leaves first, or was sent without asking. */
   onDecided(isAdmitted: boolean, entry: GateEntry): void
 }
@@ -32,6 +34,8 @@ export class GateEntry {
   heavyInFlight = 0
   kindInFlight = 0
   overtaken = 0
+  /** The requests in flight at its known queue, itself included. */
+  queueInFlight = 0
   /** Whether the servers had a queue, and a trial had cut the limit. */
   wasCongested = false
   wasCut = false

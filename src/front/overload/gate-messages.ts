@@ -1,7 +1,7 @@
 /** What the shards of a front and its gates, which are in the main thread, tell each other. Tuples are cheaper to copy. */
 import type { Priority } from '../../route/step.ts'
 
-/** A request has come. `gate`: see `gateId`. `wasSent`: it has not waited for a decision. */
+/** A request has come. `gate`: see `gateId`. `queue`: see `GatedRequest`. `wasSent`: it has not waited for a decision. */
 export type Arrival = readonly [
   type: 'enter',
   id: number,
@@ -12,12 +12,13 @@ export type Arrival = readonly [
   kinds: readonly string[],
   key: string | undefined,
   wasSent: boolean,
+  queue?: string | undefined,
 ]
 
 export type GateEvent =
   | Arrival
   | readonly [type: 'queued', id: number]
-  | readonly [type: 'answered', id: number, ms: number]
+  | readonly [type: 'answered', id: number, ms: number, waitMs?: number | undefined]
   | readonly [type: 'left', id: number, hasGivenUp: boolean]
 
 /** `refusal`: why the request is refused; undefined: it may be sent. */

@@ -2,12 +2,18 @@ import type { AriesError } from '../../base/errors.ts'
 import { limitError } from '../../base/limits.ts'
 import type { RequestHead } from '../../route/request.ts'
 import type { Priority } from '../../route/step.ts'
+import { HEADER } from '../../wire/headers.ts'
+import { parseLength } from '../../wire/http1/fields.ts'
 import type { RouteMeter } from '../metrics/meters.ts'
 import type { AttemptOutcome, Ticket, TicketHolder } from '../plan/plan.ts'
 import type { Recording } from '../plan/recording.ts'
 import type { Arrival, GateEvent } from './gate-messages.ts'
 import { kindsOfPath } from './request-kinds.ts'
 import type { GateView, ShardGates } from './shard-gates.ts'
+
+/** The known queue of all tasks that compute. */
+const THREADS = 'threads'
+const SMALL_BODY_BYTES = 16_384
 
 export interface GatedRoute {
   readonly gates: ShardGates
@@ -16,6 +22,9 @@ export interface GatedRoute {
   readonly priority: Priority
   readonly meter: RouteMeter
   readonly clientOf: (head: RequestHead) => string
+  readonly kind: 'upstreams' | 'task' | 'worker'
+  /** The known queue of its requests without a key. A task has one for as long as it needs threads of its own. */
+  queue: string | undefined
 }
 
 /** Takes one request through the gate of its route. */
@@ -25,6 +34,7 @@ export class GateTicket implements Ticket {
   readonly #head: RequestHead
   readonly #client: string
   readonly #key: string | undefined
+  readonly #queue: string | undefined
   /** 0: it is not at the gate. */
   #id = 0
   #isUndecided = false
@@ -32,6 +42,9 @@ export class GateTicket implements Ticket {
   #enteredMs = 0
   #sentMs = 0
   #attemptMs: number | undefined
+  /** When it began to wait for a free slot of its known queue, and how long it has waited. */
+  #slotWaitFromMs: number | undefined
+  #slotWaitMs = 0
   #queueTimer: NodeJS.Timeout | undefined
 
   constructor(route: GatedRoute, view: GateView, head: RequestHead, key: string | undefined) {
@@ -40,6 +53,11 @@ export class GateTicket implements Ticket {
     this.#head = head
     this.#client = route.clientOf(head)
     this.#key = key
+    const isToNode = route.kind === 'task' || route.kind === 'worker'
+    // A host has no mail for an upload until its body has arrived.
+    if (isToNode && (head.chunked || head.contentLength > SMALL_BODY_BYTES)) return
+    this.#queue = route.kind === 'worker' ? key : key === undefined ? route.queue : undefined
+    if (isToNode) head.fields.add(HEADER.wait, String(route.targetMs))
   }
 
   get hasRoom(): boolean {
@@ -66,6 +84,7 @@ export class GateTicket implements Ticket {
       kinds,
       this.#key,
       isFree,
+      this.#queue,
     ]
     if (isFree) {
       gates.report(arrival, false)
@@ -85,8 +104,13 @@ export class GateTicket implements Ticket {
 
   onQueued(holder: TicketHolder, awaitsSlot: boolean): void {
     if (this.#attemptMs !== undefined) return
+    const isKnown = awaitsSlot && this.#queue !== undefined
+    if (isKnown) {
+      this.#slotWaitFromMs = performance.now()
+      this.#route.gates.report(['queued', this.#id], true)
+    }
     this.#queueTimer = setTimeout(() => {
-      if (awaitsSlot) this.#route.gates.report(['queued', this.#id], true)
+      if (awaitsSlot && !isKnown) this.#route.gates.report(['queued', this.#id], true)
       if (this.#view.state.load !== 'overloaded') this.#queueTimer!.refresh()
       else holder.onRefused(this.#refusal('no server has had a free slot'))
     }, this.#route.targetMs)
@@ -94,18 +118,32 @@ export class GateTicket implements Ticket {
 
   onAttempt(): void {
     clearTimeout(this.#queueTimer)
-    this.#attemptMs = performance.now()
+    const nowMs = performance.now()
+    if (this.#attemptMs === undefined) this.#slotWaitMs = nowMs - (this.#slotWaitFromMs ?? nowMs)
+    this.#attemptMs = nowMs
   }
 
-  onResponse({ status, waitedMs }: AttemptOutcome): void {
+  onResponse({ status, waitedMs, wait }: AttemptOutcome): void {
     const isBeforeBodyEnd = this.#head.hasBody && waitedMs === 0
     // Such responses may be quick however long the queue is.
     if (status >= 500 || status === 429 || isBeforeBodyEnd) this.#end(['left', this.#id, false])
     else {
       // The time of an upload is the client's.
       const endMs = this.#head.hasBody ? this.#attemptMs! + waitedMs : performance.now()
-      this.#end(['answered', this.#id, endMs - this.#sentMs])
+      const ms = endMs - this.#sentMs
+      const waitMs = this.#measuredWaitMs(wait, ms)
+      if (this.#route.kind === 'task' && this.#head.fields.has(HEADER.wait))
+        this.#route.queue = wait === undefined ? undefined : THREADS
+      this.#end(['answered', this.#id, ms - (waitMs ?? 0), waitMs])
     }
+  }
+
+  /** Only Aries' own processes can report a wait. It is a part of `ms`, the time of the request. */
+  #measuredWaitMs(reported: string | undefined, ms: number): number | undefined {
+    const { kind } = this.#route
+    if (this.#queue === undefined || (kind === 'task' && reported === undefined)) return undefined
+    const reportedMs = kind === 'upstreams' ? 0 : Math.max(0, parseLength(reported ?? '0'))
+    return Math.min(ms, this.#slotWaitMs + reportedMs)
   }
 
   onEnd(status: number): void {

@@ -1,7 +1,8 @@
 /**
  * Holds a latency target for some servers. They get as many requests as they finish in a part of the target. Further ones wait
  * here, in the order of their priority and their client's weight. They are refused only if the servers have a queue, and the
- * one here has not drained for some time. See docs/internals/latency-target.md.
+ * one here has not drained for some time. A `KnownQueue` sets the limit where the waits are measured, and the judge for
+ * all other causes of a delay. See docs/internals/latency-target.md.
  */
 
 import type { Clock } from '../../base/world.ts'
@@ -9,8 +10,9 @@ import { PRIORITIES } from '../../route/step.ts'
 import { CLASSES, ClientWeights, HEAVY, type KnownClient } from './client-weights.ts'
 import { Floods } from './floods.ts'
 import { type GatedRequest, GateEntry } from './gate-entry.ts'
-import { GateQueue } from './gate-queue.ts'
-import { LatencyModel, type LearnedModel, LONG_TARGETS, PERIODS_MAX } from './latency-model.ts'
+import { PERIODS_MAX, RankedQueues, rankOf } from './gate-queue.ts'
+import { KnownQueue } from './known-queue.ts'
+import { LatencyModel, type LearnedModel, LONG_TARGETS } from './latency-model.ts'
 import type { Kind } from './request-kinds.ts'
 
 /** A few kinds fill the gate when they have so many requests each, on average. */
@@ -22,10 +24,6 @@ export interface LearnedGate {
   readonly clients: ReadonlyMap<string, KnownClient>
 }
 
-function rankOf({ request, clientClass }: GateEntry): number {
-  return PRIORITIES.indexOf(request.priority) * CLASSES + clientClass
-}
-
 export class LatencyGate {
   readonly model: LatencyModel
   readonly targetMs: number
@@ -33,9 +31,12 @@ export class LatencyGate {
   readonly #bornMs: number
   readonly #floods: Floods
   readonly #clients = new ClientWeights()
-  /** By rank: the priority, and then the class of the client. */
-  readonly #queues = Array.from({ length: PRIORITIES.length * CLASSES }, () => new GateQueue())
-  #waiting = 0
+  /** The requests that the judge holds back. */
+  readonly #held = new RankedQueues()
+  /** By name. Each has requests, or has just had a wait. */
+  readonly #known = new Map<string, KnownQueue>()
+  /** Those that are near their limit, or hold requests back. */
+  readonly #busy = new Set<KnownQueue>()
   /** The requests that wait or are in flight, and their kinds. */
   #requests = 0
   readonly #kinds = new Set<Kind>()
@@ -56,12 +57,28 @@ export class LatencyGate {
 
   /** So many requests may be in flight without asking. */
   get allowance(): number {
-    return this.#waiting > 0 ? 0 : this.model.allowance
+    return this.#held.size + this.#busy.size > 0 ? 0 : this.model.allowance
   }
 
   /** Whether the servers have a queue, and one here has not drained for some time. */
   get isOverloaded(): boolean {
-    return this.model.judge.isFull && this.#queues.some(({ isOverloaded }) => isOverloaded)
+    if (this.model.judge.isFull && this.#held.isAnyOverloaded) return true
+    for (const { held } of this.#busy) if (held.isAnyOverloaded) return true
+    return false
+  }
+
+  /** Whether requests wait for a limit that has evidence, or a trial is seeking it. */
+  get isCongested(): boolean {
+    for (const { held } of this.#busy) if (held.size > 0) return true
+    return this.model.judge.isCongested
+  }
+
+  /** The responses for each millisecond of the servers for which the request was refused. */
+  rateFor(entry: GateEntry): number {
+    const known = this.#findKnown(entry)
+    return known?.hasQueue(entry.clientClass, this.#clock.nowMs())
+      ? known.rate
+      : this.model.recent.rate
   }
 
   get learned(): LearnedGate {
@@ -92,56 +109,68 @@ export class LatencyGate {
       model.inFlight.areAllAbandoned
     this.#count(entry, 1)
     const isExempt = this.#isExempt(entry, nowMs)
-    const isFirst = this.#waiting === 0 && model.hasRoom(clientClass, nowMs)
-    const queue = this.#queueOf(entry)
-    if (wasSent || isExempt || isProbe || isFirst) {
-      this.#send(entry, nowMs, isExempt)
-      if (!wasSent) request.onDecided(true, entry)
-    } else if (this.#refuses(rankOf(entry)) && queue.size > model.recent.rate * this.#spareMs) {
+    const isFirst = this.#held.size === 0 && model.hasRoom(clientClass, nowMs)
+    const queue = this.#held.of(entry)
+    if (wasSent) this.#send(entry, nowMs, isExempt)
+    else if (this.#isHeldByKnown(entry, nowMs)) return entry
+    else if (isExempt || isProbe || isFirst) this.#pass(entry, nowMs, isExempt)
+    else if (this.#refuses(rankOf(entry)) && queue.size > model.recent.rate * this.#spareMs) {
       this.#floods.onHeld(entry, nowMs)
       queue.onRefused()
       this.#refuse(entry)
     } else {
-      queue.fresh.add(entry)
-      this.#waiting++
+      this.#held.add(entry)
       this.#sendWaiting(nowMs)
       this.#poll()
     }
     return entry
   }
 
-  /** The head of a response has arrived. `ms`: the time that the servers took for it. */
-  answered(entry: GateEntry, ms: number): void {
+  /**
+   * The head of a response has arrived. `waitMs`: the time that the request has waited in its known queue, if that was
+   * measured. `ms`: the other time that the servers took for it, which is all that the judge sees.
+   */
+  answered(entry: GateEntry, ms: number, waitMs?: number): void {
     if (entry.state !== 'sent') return
     const nowMs = this.#clock.nowMs()
+    const known = this.#findKnown(entry)
+    if (waitMs !== undefined) known?.onResponse(entry, waitMs, ms, nowMs)
+    const judgedMs = known?.isTooSlow ? ms + (waitMs ?? 0) : ms
     this.#clients.charge(
       entry.request.client,
-      this.#capped(this.model.onResponse(entry, ms, nowMs)),
+      this.#capped(this.model.onResponse(entry, judgedMs, nowMs)),
     )
     this.#floods.onResponse(entry, this.model.inFlight.oldest)
     this.#end(entry)
+    this.#sendKnown(known, nowMs)
     this.#sendWaiting(nowMs)
   }
 
-  /** The request has passed the gate, and has waited a further target for a free slot. */
+  /** The request has passed the gate, and waits for a free slot: in its known queue, or else for a whole target already. */
   queued(entry: GateEntry): void {
-    if (this.model.inFlight.all.has(entry)) this.model.judge.onQueued(this.#clock.nowMs())
+    const known = entry.state === 'sent' ? this.#findKnown(entry) : undefined
+    if (known) {
+      known.onWaiting(entry, this.#clock.nowMs())
+      this.#watch(known)
+    } else if (this.model.inFlight.all.has(entry)) this.model.judge.onQueued(this.#clock.nowMs())
   }
 
   /** The request has ended without a response that tells a latency. `hasGivenUp`: its client or a time limit ended the wait. */
   leave(entry: GateEntry, hasGivenUp: boolean): void {
     const { inFlight } = this.model
     if (entry.state === 'over') return
-    if (entry.state === 'waiting') this.#dequeue(entry)
-    else {
+    if (entry.state === 'waiting') {
+      if (!this.#findKnown(entry)?.held.delete(entry)) this.#dequeue(entry)
+    } else {
       entry.spentMs = this.#clock.nowMs() - entry.sinceMs
       if (hasGivenUp && inFlight.all.has(entry)) {
         inFlight.abandoned.add(entry)
-        this.#queueOf(entry).onAbandoned()
+        this.#held.of(entry).onAbandoned()
       } else inFlight.delete(entry)
       this.#clients.charge(entry.request.client, entry.expectedMs)
     }
     this.#end(entry)
+    this.#sendKnown(this.#findKnown(entry), this.#clock.nowMs())
     this.#sendWaiting(this.#clock.nowMs())
   }
 
@@ -155,16 +184,37 @@ export class LatencyGate {
     return Math.min(workMs, LONG_TARGETS * this.targetMs)
   }
 
-  #queueOf(entry: GateEntry): GateQueue {
-    return this.#queues[rankOf(entry)]!
+  #refuses(rank: number): boolean {
+    return this.#held.isOverloaded(rank) && this.model.judge.isFull
   }
 
-  /** A heavy client drifts between neighbouring classes. In each, it would otherwise begin a new burst, and wait for seconds. */
-  #refuses(rank: number): boolean {
-    const mayHaveDrifted = rank % CLASSES >= HEAVY && rank % CLASSES < CLASSES - 1
-    const isOverloaded =
-      this.#queues[rank]!.isOverloaded || (mayHaveDrifted && this.#queues[rank + 1]!.isOverloaded)
-    return isOverloaded && this.model.judge.isFull
+  #findKnown({ request: { queue } }: GateEntry): KnownQueue | undefined {
+    return queue === undefined ? undefined : this.#known.get(queue)
+  }
+
+  #openKnown({ request: { queue } }: GateEntry): KnownQueue | undefined {
+    if (queue === undefined) return undefined
+    return (
+      this.#known.get(queue) ?? this.#known.set(queue, new KnownQueue(this.targetMs)).get(queue)
+    )
+  }
+
+  /** Whether the known queue of the request has held it back, or has refused it. */
+  #isHeldByKnown(entry: GateEntry, nowMs: number): boolean {
+    const known = this.#openKnown(entry)
+    if (known === undefined || known.admits(entry, nowMs)) return false
+    if (known.refuses(entry, nowMs)) {
+      known.held.of(entry).onRefused()
+      this.#refuse(entry)
+    } else known.held.add(entry)
+    this.#watch(known)
+    this.#poll()
+    return true
+  }
+
+  #watch(known: KnownQueue): void {
+    if (known.isNearLimit) this.#busy.add(known)
+    else this.#busy.delete(known)
   }
 
   /** Whether the request passes the limit. What a flood has shown of its servers is no evidence against slow pages elsewhere. */
@@ -173,27 +223,44 @@ export class LatencyGate {
     if (model.isExempt(entry)) return true
     if (!this.#floods.isBystander(entry, nowMs, model)) return false
     const higherRanks = PRIORITIES.indexOf(entry.request.priority) * CLASSES
-    return !this.#queues.some(({ size }, rank) => rank < higherRanks && size > 0)
+    return !this.#held.hasAny(higherRanks - 1)
+  }
+
+  #sendKnown(known: KnownQueue | undefined, nowMs: number): void {
+    const { model } = this
+    // The servers may also have a queue that nobody measures.
+    while (known && (!model.judge.isCongested || model.hasRoom(0, nowMs))) {
+      const entry = known.take(nowMs)
+      if (entry === undefined) return
+      this.#pass(entry, nowMs, false)
+    }
   }
 
   #sendWaiting(nowMs: number): void {
-    for (let rank = 0; this.#waiting > 0 && rank < this.#queues.length; rank++) {
-      const queue = this.#queues[rank]!
-      while (queue.size > 0 && this.model.hasRoom(rank % CLASSES, nowMs))
-        this.#admit(queue.take(), nowMs)
+    const { model } = this
+    for (let rank = 0; this.#held.size > 0 && rank < this.#held.all.length; rank++) {
+      const queue = this.#held.all[rank]!
+      while (queue.size > 0 && model.hasRoom(rank % CLASSES, nowMs)) {
+        queue.onServing()
+        this.#admit(queue.next!, nowMs)
+      }
       if (queue.size > 0) return
     }
   }
 
+  /** The judge lets a waiting request go. */
   #admit(entry: GateEntry, nowMs: number, isExempt = false): void {
     this.#dequeue(entry)
+    if (!this.#isHeldByKnown(entry, nowMs)) this.#pass(entry, nowMs, isExempt)
+  }
+
+  #pass(entry: GateEntry, nowMs: number, isExempt: boolean): void {
     this.#send(entry, nowMs, isExempt)
     entry.request.onDecided(true, entry)
   }
 
   #dequeue(entry: GateEntry): void {
-    this.#queueOf(entry).delete(entry)
-    this.#waiting--
+    this.#held.delete(entry)
     this.#floods.onHeld(entry, this.#clock.nowMs())
   }
 
@@ -201,6 +268,9 @@ export class LatencyGate {
     entry.state = 'sent'
     entry.sinceMs = nowMs
     this.model.onSent(entry, isExempt)
+    const known = this.#openKnown(entry)
+    known?.onSent(entry)
+    if (known) this.#watch(known)
   }
 
   #refuse(entry: GateEntry): void {
@@ -209,7 +279,13 @@ export class LatencyGate {
   }
 
   #end(entry: GateEntry): void {
-    if (entry.state === 'sent') entry.kind.inFlight--
+    const known = this.#findKnown(entry)
+    if (entry.state === 'sent') {
+      entry.kind.inFlight--
+      known?.onEnd(entry)
+    }
+    if (known) this.#watch(known)
+    if (known?.isIdle(this.#clock.nowMs())) this.#known.delete(entry.request.queue!)
     entry.state = 'over'
     this.model.kinds.end(entry.request)
     this.#count(entry, -1)
@@ -227,23 +303,24 @@ export class LatencyGate {
   #advance(nowMs: number): void {
     const { model, targetMs } = this
     this.#clients.age(nowMs)
-    model.advance(nowMs, this.#waiting)
+    model.advance(nowMs, this.#held.size)
     if (nowMs < this.#periodEndMs) return
     const periodMs = targetMs * 2 ** Math.round(Math.log2(model.recent.deadlineMs / targetMs))
     const wallMs = this.#clock.wallMs()
     this.#periodEndMs = nowMs + periodMs - (wallMs % periodMs)
-    const drains = this.#queues.reduce((sum, { surplus }) => sum + surplus, 0) > 0
+    for (const [name, known] of this.#known) if (known.isIdle(nowMs)) this.#known.delete(name)
+    const { drains } = this.#held
     // A trial asks whether the servers are still full. Its cut makes requests late, which counts only against heavy clients.
     const isInDoubt = model.judge.isFull && model.judge.isCutting
-    for (const [rank, queue] of this.#queues.entries())
+    for (const [rank, queue] of this.#held.all.entries())
       if (!isInDoubt || rank % CLASSES >= HEAVY) queue.endPeriod(drains || !model.judge.isCongested)
-    if (this.#waiting > 0 && Math.floor(wallMs / periodMs) % PERIODS_MAX === 0)
+    if (this.#held.size > 0 && Math.floor(wallMs / periodMs) % PERIODS_MAX === 0)
       model.judge.renew(nowMs)
   }
 
   #expire(rank: number, nowMs: number): void {
     const { model } = this
-    const queue = this.#queues[rank]!
+    const queue = this.#held.all[rank]!
     const spareMs = this.#spareMs
     for (const entry of queue.fresh) {
       if (nowMs - entry.sinceMs < spareMs / 2) break
@@ -276,14 +353,21 @@ export class LatencyGate {
   }
 
   #poll(): void {
-    if (this.#isPolling || this.#waiting === 0) return
+    if (this.#isPolling || this.#held.size + this.#busy.size === 0) return
     this.#isPolling = true
     this.#clock.after(this.targetMs / 50, () => {
       const nowMs = this.#clock.nowMs()
       this.#isPolling = false
       this.#advance(nowMs)
+      for (const known of this.#busy) this.#sendKnown(known, nowMs)
       this.#sendWaiting(nowMs)
-      for (const rank of this.#queues.keys()) this.#expire(rank, nowMs)
+      for (const rank of this.#held.all.keys()) this.#expire(rank, nowMs)
+      for (const known of this.#busy) {
+        for (const entry of known.expired(nowMs)) {
+          if (known.hasQueue(entry.clientClass, nowMs)) this.#refuse(entry)
+          else this.#pass(entry, nowMs, false)
+        }
+      }
       this.#poll()
     })
   }

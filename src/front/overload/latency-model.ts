@@ -3,6 +3,7 @@
 import { CapacityJudge } from './capacity-judge.ts'
 import { HEAVY } from './client-weights.ts'
 import type { GateEntry } from './gate-entry.ts'
+import { PERIODS_MAX } from './gate-queue.ts'
 import { InFlight } from './in-flight.ts'
 import { isDelayed, type LearnedLatency, RecentLatency, slackMs } from './recent-latency.ts'
 import {
@@ -15,8 +16,6 @@ import {
 
 /** A request is in no queue if one that was sent so many targets later has its response. */
 export const LONG_TARGETS = 2.5
-/** A request waits for at most so many periods, and the evidence of full servers is renewed as often. */
-export const PERIODS_MAX = 10
 /** Heavy clients may fill this part of the queue at the servers. */
 const HEAVY_PART = 0.6
 const LATENCY_MS_MIN = 0.01

@@ -44,6 +44,12 @@ export class OverloadStatus {
           `route ${route}: the latency target of ${targetMs} ms cannot be met, because responses take longer even without a queue; raise latencyTargetMs, or make the servers faster`,
         )
       }
+      const hasUpstreams = own.some((each) => 'upstreams' in each)
+      if (targetMs !== undefined && hasUpstreams && gates.isMostlyLate(route, targetMs)) {
+        notes.push(
+          `route ${route}: most responses have missed the latency target of ${targetMs} ms for some time; if the servers are full, set their \`capacity\` to the requests that each serves at once, divided by the number of fronts`,
+        )
+      }
       if (
         targetMs === undefined &&
         left >= Math.max(LEFT_MIN, LEFT_SHARE_MIN * countOf(recent, ROUTE.duration))

@@ -5,6 +5,8 @@ import type { Kind } from './request-kinds.ts'
 
 /** An overload is over after this time without a refusal. */
 const OVERLOAD_MS = 60_000
+/** The share of the late responses covers about so many, and is reported when it has been high for so many targets. */
+const [LATE_SAMPLES, LATE_TARGETS] = [32, 20]
 const COUNTED_MAX = 100
 const SHOWN_MAX = 3
 /** The mean of the bases covers about so many responses. */
@@ -19,6 +21,10 @@ export class RouteRecord {
   /** The mean of the bases of its requests, as a part of the target. */
   #baseShare = 0
   #responses = 0
+  #lateShare = 0
+  /** From when on most responses have been late, and when the last response was. */
+  #lateFromMs = Number.POSITIVE_INFINITY
+  #lateMs = 0
   // Of the last overload:
   readonly #gates = new Set<Capacity>()
   readonly #clients = new Map<string, number>()
@@ -39,6 +45,24 @@ export class RouteRecord {
     if (isLong) return
     this.#responses = Math.min(BASE_SHARE_SAMPLES, this.#responses + 1)
     this.#baseShare += (baseMs / targetMs - this.#baseShare) / this.#responses
+  }
+
+  /** A request has its response, or has waited in vain. `isLate`: the servers took longer than the target. */
+  onEnd({ isLong }: Kind, isLate: boolean, nowMs: number): void {
+    if (isLong) return
+    this.#lateShare += (Number(isLate) - this.#lateShare) / LATE_SAMPLES
+    if (this.#lateShare <= 0.5 || nowMs - this.#lateMs > OVERLOAD_MS)
+      this.#lateFromMs = Number.POSITIVE_INFINITY
+    if (!isLate) return
+    this.#lateMs = nowMs
+    if (this.#lateShare > 0.5) this.#lateFromMs = Math.min(this.#lateFromMs, nowMs)
+  }
+
+  isMostlyLate(targetMs: number, nowMs: number): boolean {
+    return (
+      this.#lateMs - this.#lateFromMs >= LATE_TARGETS * targetMs &&
+      nowMs - this.#lateMs <= OVERLOAD_MS
+    )
   }
 
   /** Returns the reason. */

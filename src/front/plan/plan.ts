@@ -41,6 +41,7 @@ export interface AttemptOutcome {
   readonly fault?: string | undefined
   readonly load?: string | undefined
   readonly called?: string | undefined
+  readonly wait?: string | undefined
   /** `Retry-After` of a 429 or 503. */
   readonly retryAfter?: string | undefined
   /** `grpc-status` of a 200 to a gRPC call. Empty: it may come in the trailers. */

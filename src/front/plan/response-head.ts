@@ -12,6 +12,7 @@ import {
   ARIES_LOAD,
   ARIES_NODE,
   ARIES_OWNER,
+  ARIES_WAIT,
   CONNECTION,
   CONTENT_LENGTH,
   CR,
@@ -37,6 +38,7 @@ const RESPONSE_DROPPED = new Set([
   ARIES_FAULT,
   ARIES_LOAD,
   ARIES_CALLED,
+  ARIES_WAIT,
 ])
 /** Headers of a target's response that are copied. Framing headers are written anew. */
 export const RESPONSE_KEPT = kindTable((kind) => !RESPONSE_DROPPED.has(kind))
@@ -164,6 +166,7 @@ export class ParsedResponse {
   readonly fault: string | undefined = undefined
   readonly load: string | undefined = undefined
   readonly called: string | undefined = undefined
+  readonly wait: string | undefined = undefined
   readonly namesNode: boolean = false
   /** Whether the target accepts another request on the connection. */
   readonly keepAlive: boolean
@@ -209,6 +212,7 @@ export class ParsedResponse {
       else if (kind === ARIES_FAULT) this.fault = this.fields.value(i)
       else if (kind === ARIES_LOAD) this.load = this.fields.value(i)
       else if (kind === ARIES_CALLED) this.called = this.fields.value(i)
+      else if (kind === ARIES_WAIT) this.wait = this.fields.value(i)
       else if (kind === ARIES_NODE) this.namesNode = true
       else if (kind === KEEP_ALIVE) this.keepAliveMs = keepAliveTimeoutMs(this.fields.value(i))
     }

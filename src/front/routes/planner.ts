@@ -40,7 +40,7 @@ import {
 import type { CompiledRoute, Match, RouteOf, RouteTable } from './routes.ts'
 import { pathOf } from './routes.ts'
 import type { Shedder } from './shedder.ts'
-import { ticketsOf } from './tickets.ts'
+import { knownSlotsOf, ticketsOf } from './tickets.ts'
 
 interface PlannerDeps extends CompilerDeps {
   readonly workers: WorkerBalance
@@ -104,6 +104,8 @@ export class RoutePlanner implements Planner {
   readonly #deps: PlannerDeps
   readonly #compiler: RouteCompiler
   #inForce: RoutesInForce
+  /** Of the routes that were compiled last. */
+  #knownSlots: ReadonlyMap<CompiledRoute, string> = new Map()
   /** Path → answer to an ACME challenge. Undefined: there are none. */
   #challenges: ReadonlyMap<string, string> | undefined
 
@@ -129,6 +131,7 @@ export class RoutePlanner implements Planner {
   #compile(init: PlannerInit): RoutesInForce {
     const { table, front, subjectHeaders } = init
     const urls = new UrlTable(table)
+    this.#knownSlots = knownSlotsOf(table)
     this.#deps.meters.keepRoutes(new Set(table.routes.map(({ name }) => name)))
     const routes = new Map<CompiledRoute, PlannedRoute>()
     // The paths and hosts of one route of the file share its queue, limits and caches.
@@ -459,7 +462,7 @@ export class RoutePlanner implements Planner {
       retried: retriedStatusesOf(steps.terms),
       meter: steps.meter!,
     })
-    const tickets = ticketsOf(this.#deps.gates, route, steps)
+    const tickets = ticketsOf(this.#deps.gates, route, steps, this.#knownSlots.get(route))
     const host = upstreamHost === 'upstream' ? '' : upstreamHost
     const ownUrls = table.of(route)
     return (head, { taken, route: matched }, answerHeaders) => {

@@ -75,6 +75,7 @@ export class ServerExchange {
   endEventStream: (() => void) | undefined
   readonly #connection: RequestConnection
   readonly #keepAliveLine: string
+  #waitLine = ''
   #framing = NONE
   #remainingBytes = 0
   #isLast = false
@@ -86,6 +87,12 @@ export class ServerExchange {
     this.remoteAddress = connection.remoteAddress
     this.isLinked = connection.isLinked
     this.#keepAliveLine = keepAliveLine
+  }
+
+  /** The response tells the front this time, if the front has asked. See `HEADER.wait`. */
+  reportWait(waitMs: number): void {
+    if (this.head.fields.has(HEADER.wait))
+      this.#waitLine = `${HEADER.wait}: ${Math.round(waitMs)}\r\n`
   }
 
   /** Reads the body. Must be called at once, because a body without a reader is discarded. */
@@ -218,7 +225,7 @@ export class ServerExchange {
     this.answered = true
     this.#isLast ||= !this.#connection.mayFollow()
     STATUS_LINES[status] ??= `HTTP/1.1 ${status} ${STATUS_CODES[status] ?? ''}\r\n`
-    const begin = STATUS_LINES[status] + lines
+    const begin = STATUS_LINES[status] + this.#waitLine + lines
     // On a link, the front adds the date, and the stream needs no keep-alive headers.
     if (this.isLinked && !this.#isLast) return begin
     const connection = this.#isLast ? 'connection: close\r\n' : this.#keepAliveLine

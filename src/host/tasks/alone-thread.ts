@@ -24,7 +24,7 @@ function threadOf(setup: ThreadSetup): TaskThread {
 
 /** Resolves with what the run has used, when all of its work is done. */
 export default async function run(call: ExclusiveCall): Promise<RunUsage> {
-  const { setup, task, port, pulse } = call
+  const { setup, task, port, pulse, waitMs } = call
   const own = threadOf(setup)
   // Loads the module first, because loading must not count as CPU time of the task.
   await Promise.resolve(own.modules.get(task.file)).catch(() => undefined)
@@ -43,6 +43,7 @@ export default async function run(call: ExclusiveCall): Promise<RunUsage> {
   await new Promise<void>((resolve) => {
     ended = resolve
     takeRelayed(port, (http) => {
+      http.reportWait(waitMs)
       const body = http.head.hasBody ? bodyOf(http, setup.limits) : undefined
       own.runs.run(http, task, own.modules.get(task.file), body)
     })

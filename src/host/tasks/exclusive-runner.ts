@@ -17,6 +17,7 @@ import { AriesError } from '../../base/errors.ts'
 import { limitError } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
 import type { ConfigFile } from '../../config/schema.ts'
+import { OWN_WAIT_PART } from '../../wire/headers.ts'
 import type { SharedThreadPort } from './shared-threads.ts'
 import { isLight, mostlyWaits, type RunUsage } from './task-profiles.ts'
 import type {
@@ -74,6 +75,7 @@ export class ExclusiveRun {
   readonly from: SharedThreadPort
   readonly memory: ThreadMemory
   readonly heartbeat = new RunHeartbeat()
+  readonly submittedMs = performance.now()
   /** Id of the thread that runs the task. 0 while it waits. */
   threadId = 0
   startedMs = Number.POSITIVE_INFINITY
@@ -125,6 +127,8 @@ export class ExclusiveRunner {
   readonly #running = new Set<ExclusiveRun>()
   readonly #waiting = new Set<ExclusiveRun>()
   #waitingRuns = 0
+  /** The latency target of the run that has ended last. */
+  #lastTarget: string | undefined
   #sweep: NodeJS.Timeout | undefined
   #sweepMs = REST_SWEEP_MS
   #idleCheckMs = Number.NEGATIVE_INFINITY
@@ -254,7 +258,19 @@ export class ExclusiveRunner {
     await this.#piscina.destroy()
   }
 
+  /** A front can shorten only the wait behind the requests that it holds back. Their share of the threads stands for that part. */
+  #ownWaitMs({ request: { latencyTarget }, submittedMs }: ExclusiveRun): number {
+    if (latencyTarget === undefined) return 0
+    const targets = [
+      this.#lastTarget,
+      ...Array.from(this.#running, ({ request }) => request.latencyTarget),
+    ]
+    const share = targets.filter((each) => each === latencyTarget).length / targets.length
+    return share >= OWN_WAIT_PART ? performance.now() - submittedMs : 0
+  }
+
   #start(run: ExclusiveRun): void {
+    const waitMs = this.#ownWaitMs(run)
     this.#running.add(run)
     if (this.#sweepMs === REST_SWEEP_MS) this.#sweepIn(SWEEP_MS)
     // Leaves time for a new thread to start, which takes longer on a busy machine.
@@ -265,6 +281,7 @@ export class ExclusiveRunner {
       task: declared,
       port,
       pulse: run.heartbeat.buffer,
+      waitMs,
     }
     const task = Object.assign(call, { [queueOptionsSymbol]: run })
     this.#piscina.run(task, { signal: run, transferList: [port] }).then(
@@ -282,6 +299,7 @@ export class ExclusiveRunner {
       this.#log.error({ task: task.name, requestId, code: error.code }, error.message)
     }
     this.#running.delete(ended)
+    this.#lastTarget = ended.request.latencyTarget
     if (ended.waitsLong) this.#waitingRuns--
     this.#events.ended(ended, error)
     this.#startWaiting()

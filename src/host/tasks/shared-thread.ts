@@ -251,7 +251,8 @@ class SharedThread implements ServerHandlers {
     )
     this.#handedOver.set(run, { http, task, body, relayed })
     const requestId = requestIdOf(http.head.fields.get(REQUEST_ID))
-    mainThread.tell('alone', { run, task, requestId, port: port2 }, [port2])
+    const latencyTarget = http.head.fields.get(HEADER.wait)
+    mainThread.tell('alone', { run, task, requestId, latencyTarget, port: port2 }, [port2])
   }
 
   #ended(run: number, error: AriesError | undefined): void {

@@ -66,6 +66,8 @@ export interface ExclusiveRequest {
   readonly run: number
   readonly task: DeclaredTask
   readonly requestId: string | undefined
+  /** See `HEADER.wait`. */
+  readonly latencyTarget: string | undefined
   readonly port: MessagePort
 }
 
@@ -84,4 +86,6 @@ export interface ExclusiveCall {
   readonly port: MessagePort
   /** Numbers that the thread updates while it runs; see `RunHeartbeat`. */
   readonly pulse: SharedArrayBuffer
+  /** See `HEADER.wait`. */
+  readonly waitMs: number
 }

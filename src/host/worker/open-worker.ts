@@ -122,6 +122,8 @@ export class OpenWorker {
   readonly unawaited: UnawaitedWork
   config: ClassConfig
   turnEndedMs: number
+  /** By latency target: the time of all turns of such requests that have kept other mail waiting. */
+  blockingMs: Map<string, number> | undefined
   /** It refuses requests; alarms and messages wait. The flag is a hidden section, so it survives failovers. */
   frozen = false
   /** Mail is queued and does not run. */
@@ -449,6 +451,12 @@ export class OpenWorker {
   #finish(turn: Turn, value: unknown, thrown: unknown): AriesError | undefined {
     const { mail, kind } = turn
     this.turnEndedMs = this.#deps.clock.nowMs()
+    const target = kind === 'exclusive' && this.mailbox.size > 0 ? mail.latencyTarget : undefined
+    if (target !== undefined) {
+      this.blockingMs ??= new Map()
+      const ms = this.turnEndedMs - turn.startedMs
+      this.blockingMs.set(target, (this.blockingMs.get(target) ?? 0) + ms)
+    }
     // The turn has seen changes that were withdrawn while it ran.
     const { isStale } = this.commits
     const failed = isStale ? this.commits.writeError() : (thrown ?? mail.fault?.(value))

@@ -70,11 +70,12 @@ const MAX_FORWARDS = 13
 export const ARIES_NODE = 14
 export const ARIES_LOAD = 15
 export const ARIES_CALLED = 16
+export const ARIES_WAIT = 17
 /** A line that was removed. */
-export const REMOVED = 17
+export const REMOVED = 18
 /** A line that the configuration adds. It is forwarded even if the client's `Connection` names it. */
-export const ADDED = 18
-const KINDS = 19
+export const ADDED = 19
+const KINDS = 20
 
 /** Builds a table for `Fields.copy`: 1 for each kind that `keep` accepts. */
 export function kindTable(keep: (kind: number) => boolean): Uint8Array {
@@ -100,6 +101,7 @@ export const NAMES: readonly (readonly [string, number])[] = [
   ['aries-fault', ARIES_FAULT],
   ['aries-load', ARIES_LOAD],
   ['aries-called', ARIES_CALLED],
+  ['aries-wait', ARIES_WAIT],
   ['forwarded', FORWARDED],
   ['max-forwards', MAX_FORWARDS],
 ]

@@ -224,3 +224,52 @@ t.test('refuses a target that has no meaning', async (t) => {
   t.equal(code, 2)
   t.match(stderr, '--latency-target: ')
 })
+
+t.test('long requests of a heavy client leave the others one slot of `capacity`', async (t) => {
+  /** For each export, how many ran when it began, itself included. */
+  const atOnce: number[] = []
+  let [running, exportMs] = [0, 300]
+  const { url } = await serve(t, (request, response) => {
+    if (request.url === '/page') return void response.end()
+    atOnce.push(++running)
+    setTimeout(() => response.end(() => running--), exportMs)
+  })
+  const rateLimits = [{ by: 'header:x-key', requests: 1_000_000 }]
+  const upstreams = [{ url, capacity: 4 }]
+  const front = await frontOf([{ path: '/*', upstreams, latencyTargetMs: '1s', rateLimits }])
+  const visit = async (): Promise<void> => {
+    for (const key of 'abcde') await front.ask('/page', { headers: { 'x-key': key } })
+  }
+  await visit()
+  const flood = new Surge(front.url, () => '/export', 'GET', { 'x-key': 'exporter' })
+  await until('the exports use three slots for a while', async () => {
+    await visit()
+    return atOnce.length > 20 && Math.max(...atOnce.slice(-12)) === 3
+  })
+  t.equal(Math.max(...atOnce), 4, 'they had all slots until a request had to wait')
+  exportMs = 0
+  await flood.stop()
+})
+
+t.test('an upstream cannot report a wait', async (t) => {
+  const { url } = await serve(t, (request, response) => {
+    response.setHeader('aries-wait', '5000').end(request.headers['aries-wait'])
+  })
+  const upstreams = [{ url, capacity: 1 }]
+  const front = await frontOf([{ path: '/told', upstreams, latencyTargetMs: '1s' }])
+  const { headers, text } = await front.ask('/told', { headers: { 'aries-wait': '1' } })
+  t.same([headers['aries-wait'], text], [undefined, ''])
+})
+
+t.test('advises `capacity` when most responses have been late for long', async (t) => {
+  const { url } = await serve(t, (_, response) => void setTimeout(() => response.end(), 30))
+  const front = await frontOf([{ path: '/late', upstreams: [url], latencyTargetMs: 20 }])
+  const isAdvised = async (): Promise<boolean> =>
+    /route \/late: most responses have missed .*`capacity`/.test(
+      (await front.status()).notes.join(),
+    )
+  for (let i = 0; i < 10; i++) await front.ask('/late')
+  t.notOk(await isAdvised(), 'a few late responses are no reason')
+  for (let i = 0; i < 40; i++) await front.ask('/late')
+  await until('it is advised', isAdvised)
+})

@@ -12,7 +12,7 @@ import {
   share,
   TO_MS,
 } from './draw.ts'
-import type { Flow } from './run.ts'
+import type { Flow, Scene } from './run.ts'
 import {
   anyone,
   calmSite,
@@ -350,14 +350,22 @@ export interface Distribution {
   readonly median: number
   /** A twentieth of the seeds is worse. */
   readonly p5: number
+  /** The share of the seeds that reach 90 %. */
+  readonly good: number
 }
 
 /** The scores of a case over `seeds` seeds. A share above 1 counts as 1. */
-export function distributionsOf(name: string, from: number, seeds: number): Distribution[] {
-  const all = Array.from({ length: seeds }, (_, i) => CASES[name]!(new Draw(from + i)))
+export function distributionsOf(
+  name: string,
+  from: number,
+  seeds: number,
+  sees?: Scene['sees'],
+): Distribution[] {
+  const all = Array.from({ length: seeds }, (_, i) => CASES[name]!(new Draw(from + i, sees)))
   return Object.keys(all[0]!).map((score) => {
     const sorted = Float64Array.from(all, (scores) => Math.min(1, scores[score]!)).sort()
     const mean = sorted.reduce((a, b) => a + b) / seeds
-    return { score, mean, median: sorted[seeds >> 1]!, p5: sorted[Math.floor(seeds / 20)]! }
+    const good = sorted.filter((each) => each >= 0.9).length / seeds
+    return { score, mean, median: sorted[seeds >> 1]!, p5: sorted[Math.floor(seeds / 20)]!, good }
   })
 }

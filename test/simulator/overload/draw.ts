@@ -22,6 +22,7 @@ export const between = (all: readonly Outcome[], fromMs: number, toMs: number): 
 export class Draw {
   readonly #seed: number
   readonly #random: Random
+  readonly #sees: Scene['sees']
   servers: ServerKind[]
   meanMs: number
   workMs: Flow['workMs']
@@ -31,8 +32,9 @@ export class Draw {
   patienceMs: number
   more: Partial<Scene> = {}
 
-  constructor(seed: number) {
+  constructor(seed: number, sees?: Scene['sees']) {
     this.#seed = seed
+    this.#sees = sees
     this.#random = seededRandom(seed ^ 0x5eed)
     const [count, slots, meanMs] = this.oneOf(
       [1, 1, 25],
@@ -101,7 +103,15 @@ export class Draw {
 
   run(flows: Flow[], troubles: Trouble[] = [], hasTarget = true): Outcome[] {
     const { servers, fronts, patienceMs } = this
-    const scene: Scene = { servers, fronts, patienceMs, flows, troubles, ...this.more }
+    const scene: Scene = {
+      servers,
+      fronts,
+      patienceMs,
+      flows,
+      troubles,
+      sees: this.#sees,
+      ...this.more,
+    }
     return run(scene, this.#seed, hasTarget)
   }
 

@@ -27,8 +27,12 @@ export class OpenGateCheck {
     this.#roundMs = Math.max(this.#roundMs, ms)
   }
 
-  onRefused(): void {
-    assert.ok(this.#gate.model.judge.isFull, 'a request was refused without evidence')
+  /** `hasOwnQueue`: requests have waited in the known queue of the refused request. */
+  onRefused(hasOwnQueue: boolean): void {
+    assert.ok(
+      hasOwnQueue || this.#gate.model.judge.isFull,
+      'a request was refused without evidence',
+    )
   }
 
   /** Call it often. `hasQueue`: requests wait at some server, which the gate cannot see. */

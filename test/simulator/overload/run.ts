@@ -14,6 +14,7 @@ import { LatencyGate } from '../../../src/front/overload/latency-gate.ts'
 import { kindsOfPath } from '../../../src/front/overload/request-kinds.ts'
 import type { Priority } from '../../../src/route/step.ts'
 import { OpenGateCheck } from './open-gate.ts'
+import { Slots } from './slots.ts'
 
 export const TARGET_MS = 1_000
 
@@ -58,6 +59,11 @@ export interface Scene {
   readonly stall?: { readonly fromMs: number; readonly toMs: number } | undefined
   /** New processes replace the fronts, with what those had learned two seconds earlier. */
   readonly restartMs?: number
+  /**
+   * Aries sees the queues. `reports`: the servers are pools and workers, whose responses tell each wait. `capacity`: the
+   * fronts divide the slots among them, and know at once when a request waits.
+   */
+  readonly sees?: 'reports' | 'capacity' | undefined
 }
 
 export interface Outcome {
@@ -90,12 +96,32 @@ export function run(scene: Scene, seed: number, hasTarget = true): Outcome[] {
   let gates = newGates()
   const outcomes: Outcome[] = []
   const checks = new Map<LatencyGate, OpenGateCheck>()
+  /** The visible queues in which a request has waited. */
+  const waited = new Set<string>()
   let lookMs = 0
 
   function look(): void {
     lookMs = clock.nowMs() + TARGET_MS / 20
     const hasQueue = servers.some(({ requests, slots }) => requests > slots)
     for (const check of checks.values()) check.look(clock.nowMs(), hasQueue)
+  }
+
+  const slots = new Map<string, Slots>()
+  function slotsOf(name: string, count: number): Slots {
+    if (!slots.has(name)) slots.set(name, new Slots(count))
+    return slots.get(name)!
+  }
+
+  /** The queue that a request meets before its server. `number`: that server, if the request needs a certain server. */
+  function visibleQueue(front: number, key: number | undefined, number: number | undefined) {
+    if (key !== undefined) return { own: slotsOf(`key ${key}`, 1), number }
+    const numbers = number === undefined ? [...servers.keys()] : [number % servers.length]
+    if (scene.sees === 'capacity') {
+      const count = numbers.reduce((sum, i) => sum + Math.ceil(servers[i]!.slots / scene.fronts), 0)
+      return { own: slotsOf(`${front} ${numbers.join()}`, count), number }
+    }
+    const pools = numbers.map((i) => ({ own: slotsOf(`${i}`, servers[i]!.slots), number: i }))
+    return pools.reduce((a, b) => (b.own.requests < a.own.requests ? b : a))
   }
 
   function atFront(act: () => void): void {
@@ -107,15 +133,17 @@ export function run(scene: Scene, seed: number, hasTarget = true): Outcome[] {
   function ask(flow: Flow, client: string, random: Random, done: (one: Outcome) => void): void {
     const atMs = clock.nowMs()
     const workMs = flow.workMs(random)
-    const gate =
-      gates[Math.floor((client.includes('.') ? Number(client) : random.next()) * gates.length)]!
+    const front = Math.floor((client.includes('.') ? Number(client) : random.next()) * gates.length)
+    const gate = gates[front]!
     const key = flow.key?.(random)
     const path = flow.path?.(random) ?? (flow.isIdle ? '/idle' : '/work')
     const kinds = kindsOf(path)
     const luck = flow.dependency ? Math.exp(flow.dependency.sigma * normal(random)) : 0
     const check = checks.get(gate) ?? new OpenGateCheck(gate)
     checks.set(gate, check)
+    const queue = scene.sees && !flow.isIdle ? `${key} ${flow.server}` : undefined
     let entry: GateEntry | undefined
+    let queuedMs: number | undefined
     let sentMs: number | undefined
     let isOver = false
     let patience: TimerHandle | undefined
@@ -127,8 +155,9 @@ export function run(scene: Scene, seed: number, hasTarget = true): Outcome[] {
       patience?.cancel()
       if (sentMs === undefined) check.waiting--
       else for (const each of checks.values()) each.onLeftServers(clock.nowMs() - sentMs)
-      if (end === 'refused') check.onRefused()
-      if (entry && end === 'answered') gate.answered(entry, clock.nowMs() - sentMs!)
+      if (end === 'refused') check.onRefused(queue !== undefined && waited.has(queue))
+      if (entry && end === 'answered')
+        gate.answered(entry, clock.nowMs() - sentMs! - (queuedMs ?? 0), queuedMs)
       if (entry && end === 'left') gate.leave(entry, true)
       done({ flow, atMs, end, ms: clock.nowMs() - atMs, isLast: false })
     }
@@ -137,14 +166,37 @@ export function run(scene: Scene, seed: number, hasTarget = true): Outcome[] {
       sentMs = clock.nowMs()
       check.waiting--
       const waitMs = flow.isIdle ? workMs : luck * (flow.dependency?.msAt(sentMs) ?? 0)
-      const head = () => clock.after(waitMs, () => atFront(() => finish('answered')))
-      const number = key ?? flow.server
-      const server =
-        number !== undefined
-          ? servers[number % servers.length]!
-          : servers.reduce((a, b) => (b.requests < a.requests ? b : a))
-      if (flow.isIdle) head()
-      else server.serve({ kind: 0, workMs, luck: 1 }, { head, end() {} })
+      const serve = (number: number | undefined, onEnd?: () => void): void => {
+        // A task that waits for a dependency leaves its thread. A request keeps its slot of a `capacity`.
+        const keepsSlot = scene.sees === 'capacity'
+        const head = (): void => {
+          if (!keepsSlot && onEnd) clock.after(0, onEnd)
+          clock.after(waitMs, () => {
+            if (keepsSlot) onEnd?.()
+            atFront(() => finish('answered'))
+          })
+        }
+        const server =
+          number !== undefined
+            ? servers[number % servers.length]!
+            : servers.reduce((a, b) => (b.requests < a.requests ? b : a))
+        if (flow.isIdle) head()
+        else server.serve({ kind: 0, workMs, luck: 1 }, { head, end() {} })
+      }
+      if (queue === undefined) {
+        serve(key ?? flow.server)
+        return
+      }
+      const { own, number } = visibleQueue(front, key, key ?? flow.server)
+      const start = (): boolean => {
+        queuedMs = clock.nowMs() - sentMs!
+        if (!isOver) serve(number, () => own.release())
+        return !isOver
+      }
+      const isAtFront = scene.sees === 'capacity' && key === undefined
+      if (!own.take(start, isAtFront ? flow.priority : undefined)) return
+      waited.add(queue)
+      if (isAtFront && hasTarget) clock.after(0, () => gate.queued(entry!))
     }
     const onDecided = (isAdmitted: boolean) => (isAdmitted ? send() : finish('refused'))
     atFront(() => {
@@ -154,6 +206,7 @@ export function run(scene: Scene, seed: number, hasTarget = true): Outcome[] {
         client,
         kinds,
         key: key?.toString(),
+        queue,
         onDecided,
       }
       check.waiting++
@@ -211,7 +264,7 @@ export function run(scene: Scene, seed: number, hasTarget = true): Outcome[] {
       })
     })
   }
-  while (clock.step()) if (hasTarget && clock.nowMs() >= lookMs) look()
+  while (clock.step()) if (hasTarget && !scene.sees && clock.nowMs() >= lookMs) look()
   assert.ok(
     [...replaced, ...gates].every(({ requests }) => requests === 0),
     'a gate has kept a request',

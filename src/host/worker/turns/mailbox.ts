@@ -28,6 +28,8 @@ export interface Mail {
   /** Set if it has an `Idempotency-Key`. */
   readonly keyed?: KeyedRequest | undefined
   readonly firstClient?: FirstClient | undefined
+  /** See `HEADER.wait`. */
+  readonly latencyTarget?: string | undefined
   /** The sender is gone, so the mail does not have to run. */
   readonly abandoned: boolean
   /** While the worker is frozen. Undefined: refused. `runs`: it calls no author code, not even `start`. */
