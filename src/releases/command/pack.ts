@@ -13,7 +13,7 @@ import {
   refuse,
 } from '../shared/manifest.ts'
 import { FOLDER_MARK } from '../shared/project-folder.ts'
-import { isWithin, type ProjectSettings } from './project-settings.ts'
+import { isOwn, isWithin, type ProjectSettings } from './project-settings.ts'
 import { KeySearch, secretByName } from './secrets.ts'
 import { SparePackages } from './spare-packages.ts'
 
@@ -214,10 +214,6 @@ class Walk {
       fs.closeSync(file)
     }
   }
-}
-
-function isOwn(path: string): boolean {
-  return !path.includes('node_modules/')
 }
 
 function inodeOf({ dev, ino }: fs.BigIntStats): string {

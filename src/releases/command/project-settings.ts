@@ -135,3 +135,8 @@ function* textsIn(value: unknown, path: KeyPath = []): Generator<[KeyPath, strin
     yield* textsIn(each, [...path, Array.isArray(value) ? Number(key) : key])
   }
 }
+
+/** Whether a path of the release belongs to the project itself, and not to an installed package. */
+export function isOwn(path: string): boolean {
+  return !path.includes('node_modules/')
+}

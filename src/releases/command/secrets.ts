@@ -1,5 +1,6 @@
 /** Recognizes the files with secrets that stay out of every release, by their names and by their contents. */
 import { KEY_CHARACTERS_MIN } from '../../base/keys.ts'
+import { isOwn } from './project-settings.ts'
 
 const SECRETS_NAME = /(?:^|\/)(?:\.env[^/]*|\.dev\.vars[^/]*|\.npmrc|\.ssh)$/i
 const KEY_NAME = /^(?!.*node_modules\/).*\.(?:key|p12|pfx)$/is
@@ -39,7 +40,7 @@ export class KeySearch {
   /** Returns a function that takes the chunks of the file in their order, and says whether the file has a key. */
   inFile(path: string): (chunk: Buffer, isLast: boolean) => boolean {
     // Packages, code and programs have keys for their own tests.
-    let mayHaveExamples = path.includes('node_modules/') || CODE.test(path)
+    let mayHaveExamples = !isOwn(path) || CODE.test(path)
     let end = Buffer.alloc(0)
     return (chunk, isLast) => {
       const before = end

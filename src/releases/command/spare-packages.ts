@@ -6,7 +6,7 @@
 import { existsSync, readFileSync, realpathSync, statSync } from 'node:fs'
 import { basename, dirname, join, relative, sep } from 'node:path'
 import { decodeText } from '../../base/text.ts'
-import { isWithin, type ProjectSettings } from './project-settings.ts'
+import { isOwn, isWithin, type ProjectSettings } from './project-settings.ts'
 
 /** They are spare only as `devDependencies`. */
 const TOOLS = ['typescript', 'wrangler']
@@ -95,19 +95,19 @@ export class SparePackages {
   /** Notes which packages a file that travels may load. `content`: all of it, if the caller has that. */
   readFile(path: string, content: Buffer | undefined): void {
     if (this.#spare.size === 0) return
-    const isOwn = !path.includes('node_modules/')
+    const isOfProject = isOwn(path)
     const isCode = CODE.test(path)
     const isPackageJson = basename(path) === 'package.json'
-    const isSetting = isOwn && SETTINGS_AND_SCRIPTS.test(path) && !LOCK_FILE.test(path)
+    const isSetting = isOfProject && SETTINGS_AND_SCRIPTS.test(path) && !LOCK_FILE.test(path)
     if (!isCode && !isPackageJson && !isSetting) return
     const file = join(this.#folder, path)
     if (!content && statSync(file).size > TEXT_BYTES_MAX) return
     const bytes = content ?? readFileSync(file)
-    if (isPackageJson) this.#readPackageJson(parsed(decodeText(bytes)), isOwn)
+    if (isPackageJson) this.#readPackageJson(parsed(decodeText(bytes)), isOfProject)
     else if (isCode) {
       const text = bytes.toString('latin1')
       this.#hasComputedImport ||=
-        isOwn && (COMPUTED_IMPORT.test(text) || RENAMED_REQUIRE.test(text))
+        isOfProject && (COMPUTED_IMPORT.test(text) || RENAMED_REQUIRE.test(text))
       this.readText(text)
     } else this.readText(decodeText(bytes).replace(/(?:"\$schema":|#:schema) *\S+/, ''))
   }
@@ -132,7 +132,7 @@ export class SparePackages {
     )
   }
 
-  #readPackageJson(json: PackageJson, isOwn: boolean): void {
+  #readPackageJson(json: PackageJson, isOfProject: boolean): void {
     const { dependencies, optionalDependencies, peerDependencies, peerDependenciesMeta } = json
     const declared = keysOf(
       dependencies,
@@ -140,7 +140,7 @@ export class SparePackages {
       peerDependencies,
       peerDependenciesMeta,
     )
-    const forDevelopment = isOwn ? keysOf(json.devDependencies) : []
+    const forDevelopment = isOfProject ? keysOf(json.devDependencies) : []
     for (const name of [...declared, ...forDevelopment.filter((each) => !TOOLS.includes(each))])
       this.#wanted.add(name)
     // An entry of `imports` may stand for a package.

@@ -4,12 +4,12 @@ import type { Attempt, Ledger } from '../shared/ledger.ts'
 import { bytesOf, type FileChanges } from '../shared/manifest.ts'
 import type { Findings } from '../shared/steps.ts'
 import type { Packed } from './pack.ts'
+import { isOwn } from './project-settings.ts'
 
 const NAMED_MAX = 5
-/** Reasons to leave a file out that surprise nobody. */
-const EXPECTED = ['Git', 'Aries', 'a tool', '.ariesignore']
-
 const SPARE = ['Aries', 'a tool']
+/** Reasons to leave a file out that surprise nobody. */
+const EXPECTED = ['Git', ...SPARE, '.ariesignore']
 
 type ByMember = ReadonlyMap<{ readonly id: string }, Findings>
 
@@ -31,10 +31,7 @@ export function sizeText({ release, manifest: { entries } }: Packed): string {
 /** Names what the user may miss on the machines. */
 export function leftOutLines({ leftOut }: Packed): string[] {
   const names = leftOut
-    .filter(
-      ([path, why]) =>
-        why === 'contains a key' || (!EXPECTED.includes(why) && !path.includes('node_modules/')),
-    )
+    .filter(([path, why]) => why === 'contains a key' || (!EXPECTED.includes(why) && isOwn(path)))
     .sort(([, a], [, b]) => Number(b === 'data') - Number(a === 'data'))
     .map(([path, why]) => `${path} (${why})`)
   const spare = leftOut.filter(
