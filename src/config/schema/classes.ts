@@ -90,7 +90,7 @@ export const classSchema = z
       .enum(['shared', 'process'])
       .default('shared')
       .describe(
-        '`process`: each worker runs in a host process of its own, so a crash or an endless turn affects no other worker. Each process costs about 60 MB of memory and a third of a second to start. `shared`: the workers of a node share one process.',
+        '`process`: each worker runs in a host process of its own, so a crash or an endless turn affects no other worker. Each process costs about 60 MB of memory and a third of a second to start. `shared`: workers share the host processes of their node (`host.processes`).',
       ),
     memoryMb: quantity('MiB', 64)
       .optional()
