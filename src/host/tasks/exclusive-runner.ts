@@ -44,6 +44,10 @@ const THREAD_START_MS_MAX = 10_000
  */
 const LONG_WAIT_MS = 250
 const WAITING_RUNS_MAX = 32
+/** A first run that uses more CPU time before it waits does work of its own. A higher value lets such tasks block a shared thread. */
+const COMPILE_MS_MAX = 200
+/** The rest of a first run must be light until the run has waited so long, which includes a few parts of a slow stream. */
+const REST_MS = 2_000
 /**
  * How many requests a new task gets at a time. The others wait for the moment until it is known how
  * the task behaves: more threads would have to load its module first.
@@ -60,7 +64,7 @@ interface ExclusiveInit {
 interface ExclusiveEvents {
   /** `error` is set when the task sent no response. */
   readonly ended: (run: ExclusiveRun, error: AriesError | undefined) => void
-  /** Reports the usage of a run once: when it ends, or when it has waited long. */
+  /** Reports the usage of a run when it ends, or when it has waited long. See also `#measureRest`. */
   readonly measured: (run: ExclusiveRun, usage: RunUsage) => void
   readonly message: (said: unknown) => void
 }
@@ -85,6 +89,8 @@ export class ExclusiveRun {
   waitsLong = false
   /** It was light when it had waited long. */
   isLight = false
+  /** What the run had used at the last step of `#measureRest`. Undefined: the rest of the run is not measured. */
+  restUsage: RunUsage | undefined
   aborted = false
   reason: AriesError | undefined
   #listener: (() => void) | undefined
@@ -331,6 +337,7 @@ export class ExclusiveRunner {
         run.beats = run.heartbeat.beats
         run.beatMs = nowMs
         if (!run.waitsLong) this.#noteLongWait(run)
+        else if (run.restUsage) this.#measureRest(run, run.restUsage)
       } else if (!run.aborted && nowMs - run.beatMs >= this.#limits.taskTimeoutMs) {
         // If the heap is full, that is the real reason for the delay.
         run.stop(this.#memoryError(run) ?? this.#late(run))
@@ -373,9 +380,25 @@ export class ExclusiveRunner {
     if (usage.waitedMs < LONG_WAIT_MS || !mostlyWaits(usage)) return
     run.waitsLong = true
     run.isLight = isLight(usage)
+    if (!run.isLight && usage.isFirst && usage.cpuMs < COMPILE_MS_MAX) run.restUsage = usage
     this.#waitingRuns++
     this.#events.measured(run, usage)
     this.#startWaiting()
+  }
+
+  /**
+   * The start of a first run shows nothing, because it compiles code. Long answers keep their threads, so each is the first
+   * run of a new thread. Without a look at their rest, such a task would run alone until it has used up all threads.
+   */
+  #measureRest(run: ExclusiveRun, before: RunUsage): void {
+    const { usage } = run.heartbeat
+    const waitedMs = usage.waitedMs - before.waitedMs
+    if (waitedMs < LONG_WAIT_MS) return
+    const step = { cpuMs: usage.cpuMs - before.cpuMs, waitedMs, isFirst: true }
+    // A task that is not new has computed in a later run, or has blocked a shared thread.
+    const mayShare = isLight(step) && this.#init.isNew(run.task.name)
+    run.restUsage = mayShare && usage.waitedMs < REST_MS ? usage : undefined
+    if (mayShare && usage.waitedMs >= REST_MS) this.#events.measured(run, step)
   }
 
   #memoryError({ task, memory }: ExclusiveRun): AriesError | undefined {

@@ -6,7 +6,7 @@ import { ScriptedCluster } from '../../helpers/scripted-cluster.ts'
 import { until } from '../../helpers/until.ts'
 
 const app = await ScriptedCluster.start(t, {
-  tasks: ['waits', 'light', 'computes'],
+  tasks: ['waits', 'streams', 'light', 'computes'],
   config: { pool: { threads: 1, queueMax: 60, taskTimeoutMs: 120_000 } },
 })
 const requests = (count: number) => app.measures('aries_node_requests', 'process="pool"', count)
@@ -16,6 +16,22 @@ t.test('new tasks that wait share a thread, although none of their first runs en
   const all = Array.from({ length: 50 }, () => app.task('waits').run(() => wait('together')))
   await app.noted('together', 20)
   app.open('together')
+  t.equal((await Promise.all(all)).length, 50)
+})
+
+t.test('long answers share a thread, although the first run in each thread computes', async (t) => {
+  const answer = (): Promise<void> => {
+    const thread = globalThis as { hasCompiled?: boolean }
+    for (const before = process.threadCpuUsage(); !thread.hasCompiled; ) {
+      const { user, system } = process.threadCpuUsage(before)
+      thread.hasCompiled = user + system > 25_000
+    }
+    return wait('streaming')
+  }
+  // More than the pool has threads.
+  const all = Array.from({ length: 50 }, () => app.task('streams').run(answer))
+  await app.noted('streaming', 50)
+  app.open('streaming')
   t.equal((await Promise.all(all)).length, 50)
 })
 
