@@ -255,6 +255,8 @@ export interface Store extends JobStore {
    * only one connection, where a transaction of their own would delay the other workers even more.
    */
   hasManyVersions?(id: WorkerId): boolean
+  /** How long a call waits for a server that restarts or fails over. */
+  readonly restartMs?: number
   /** The connections that the server has left, and those of a host that may have `connectionsMax` by default. Undefined: this user may not know. */
   connectionRoom?(connectionsMax: number): Promise<{ free: number; perHost: number } | undefined>
   /** Resolves when the server has answered. Rejects with `ARIES_E_STORE`. */

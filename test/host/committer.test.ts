@@ -13,7 +13,10 @@ interface Transaction {
 }
 
 /** A committer whose transactions the test ends itself. */
-function manual(clock: Clock = realWorld.clock): {
+function manual(
+  clock: Clock = realWorld.clock,
+  restartMs = 0,
+): {
   committer: Committer
   transactions: Transaction[]
 } {
@@ -26,6 +29,7 @@ function manual(clock: Clock = realWorld.clock): {
     owner: async () => undefined,
     load: async () => undefined,
     hasManyVersions: ({ key }: WorkerId) => key === 'popular',
+    restartMs,
   }
   return {
     committer: new Committer({ store, log, clock }, { node: 'n1', incarnation: 1 }),
@@ -80,6 +84,17 @@ t.test('other workers do not wait for a worker with many old versions', async (t
   await rounds()
   t.same(transactions.map(seqs), [[1], [7], [2]])
   for (const transaction of transactions.slice(1)) accept(transaction)
+})
+
+t.test('a store that waits for the restart of its server is not lost meanwhile', async (t) => {
+  const clock = new VirtualClock()
+  const { committer } = manual(clock, 5_000)
+  committer.submit(record(1), owner)
+  await rounds()
+  clock.runUntil(4_900)
+  t.equal(committer.outage, undefined)
+  clock.runUntil(5_300)
+  t.equal(committer.outage, 'the store has not answered for 5300 ms')
 })
 
 t.test('the store counts as lost after 2 s in which its answer could have been read', async (t) => {

@@ -41,7 +41,7 @@ interface Entry {
   readonly isCostly: boolean
 }
 
-type CommitStore = Pick<Store, 'commit' | 'owner' | 'load' | 'hasManyVersions'>
+type CommitStore = Pick<Store, 'commit' | 'owner' | 'load' | 'hasManyVersions' | 'restartMs'>
 
 /** Runs one transaction at a time. */
 interface Lane {
@@ -63,6 +63,8 @@ export class Committer {
   readonly #log: Logger
   readonly #clock: Clock
   readonly #node: string
+  /** With less than `Store.restartMs`, a planned failover would refuse writes that the store could still take. */
+  readonly #timeoutMs: number
   /** The node's incarnation. It changes only while there is nothing to commit. */
   incarnation: number
   /** While it is fresh, turns without changes need no commit. */
@@ -93,6 +95,7 @@ export class Committer {
     this.#clock = deps.clock
     this.meter = new CommitMeter(deps.clock)
     this.#node = init.node
+    this.#timeoutMs = Math.max(ANSWER_TIMEOUT_MS, deps.store.restartMs ?? 0)
     this.incarnation = init.incarnation
   }
 
@@ -101,13 +104,13 @@ export class Committer {
     if (this.#lostWhy !== undefined) return this.#lostWhy
     const { silentMs, sentMs } =
       this.#large.silentMs > this.#small.silentMs ? this.#large : this.#small
-    if (silentMs <= ANSWER_TIMEOUT_MS) return undefined
+    if (silentMs <= this.#timeoutMs) return undefined
     return `the store has not answered for ${Math.round(this.#clock.nowMs() - sentMs)} ms`
   }
 
   /** Whether records pile up: in an outage, or behind a large transaction that is stuck while small ones get answers. */
   get isStalled(): boolean {
-    return this.outage !== undefined || this.#large.lateMs > ANSWER_TIMEOUT_MS
+    return this.outage !== undefined || this.#large.lateMs > this.#timeoutMs
   }
 
   /** Whether the last commit failed and the store has not answered since. */
@@ -255,7 +258,7 @@ export class Committer {
   #countSilence(): void {
     const lanes = [this.#small, this.#large]
     this.#isCounting = lanes.some(
-      ({ batch, silentMs }) => batch.length > 0 && silentMs <= ANSWER_TIMEOUT_MS,
+      ({ batch, silentMs }) => batch.length > 0 && silentMs <= this.#timeoutMs,
     )
     if (!this.#isCounting) return
     this.#clock.after(PROBE_MS, () => {

@@ -13,7 +13,7 @@ import { CONNECTIONS_KEPT } from './url.ts'
 /** Extra time after the statement timeout. A server that is silent for longer is gone. */
 const SILENCE_MS = 2_000
 /** How long calls wait for an unreachable server. After that, each call tries once and fails. */
-const UNREACHABLE_MS_MAX = 5_000
+export const UNREACHABLE_MS_MAX = 5_000
 const BACKOFF_MIN_MS = 20
 const BACKOFF_MAX_MS = 250
 

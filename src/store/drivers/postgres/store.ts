@@ -49,7 +49,7 @@ import { CHANGED_MS, LISTED, newestWith, OWNER, WORKER } from './records.ts'
 import { releaseAll } from './release.ts'
 import { Renumbering } from './renumber.ts'
 import { unlessWithheld } from './rights.ts'
-import { type Row, Session, type Statement } from './session.ts'
+import { type Row, Session, type Statement, UNREACHABLE_MS_MAX } from './session.ts'
 import { BEGIN } from './settings.ts'
 import { SnapshotWatch } from './snapshot-watch.ts'
 import { CONNECTIONS_KEPT } from './url.ts'
@@ -478,6 +478,8 @@ export class PostgresStore implements Store {
     const deps = { session: this.#session, renumbering: this.#renumbering }
     return this.#monitor.committed(records, commitRecords(deps, { node, incarnation }, records))
   }
+
+  readonly restartMs = UNREACHABLE_MS_MAX
 
   hasManyVersions(id: WorkerId): boolean {
     return this.#session.connections > 1 && this.#renumbering.hasManyVersions(id)
