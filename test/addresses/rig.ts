@@ -19,6 +19,7 @@ export const PORTS = {
   https: 8443,
   tcp: 9000,
   sink: 9001,
+  tls: 9002,
   upstream: 9100,
   fronts: 7600,
 }
@@ -37,8 +38,6 @@ export interface RigInit {
   readonly hasNode?: boolean
   /** In place of that one, each machine has a node: `n2` is beside `f2`. */
   readonly hasNodes?: boolean
-  /** The program of the members, if not that of this checkout. */
-  readonly main?: string
   /** False: the time limits are those of production. */
   readonly isPatient?: boolean
   /** By default no worker is rebalanced, and no sick member is taken out. */
@@ -72,7 +71,7 @@ export interface Move {
   readonly failure: string | null
 }
 
-export function nodeBeside(front: string): string {
+function nodeBeside(front: string): string {
   return front.replace('f', 'n')
 }
 
@@ -132,8 +131,10 @@ export class Rig {
     const times: Partial<typeof PATIENT> = isPatient ? PATIENT : {}
     const worker = (name: string): string => join(import.meta.dirname, `fixtures/${name}.ts`)
     const ofNode = {
-      listeners: [PORTS.tcp, PORTS.sink].map((port) => {
-        return { tcp: `[::]:${port}`, worker: worker('mirror'), key: 'tcp' }
+      listeners: [PORTS.tcp, PORTS.sink, PORTS.tls].map((port) => {
+        const tls = { certificates: [pairFiles('shop')], alpn: ['mirror'] }
+        const listener = { tcp: `[::]:${port}`, worker: worker('mirror'), key: 'tcp' }
+        return port === PORTS.tls ? { ...listener, tls } : listener
       }),
       routes: ['mirror', 'sleeper'].map((name) => ({
         path: `/${name}/:key`,
@@ -194,8 +195,7 @@ export class Rig {
   ): Promise<void> {
     const role = this.nodes.includes(id) ? 'node' : 'front'
     const on = this.#isAtSwitch(id) ? [] : this.machines.on(this.indexOf(id))
-    const { main = MAIN } = this.#init
-    const [program, ...args] = [...on, ...before, process.execPath, main, role, '--id', id]
+    const [program, ...args] = [...on, ...before, process.execPath, MAIN, role, '--id', id]
     const log = openSync(join(this.folder, `${id}.log`), 'a')
     const env = { ...inheritedEnv(), ARIES_CONFIG: join(this.folder, 'aries.yaml') }
     const child = spawn(program!, [...args, ...flags], {

@@ -235,7 +235,7 @@ export const frontSchema = z
       .boolean()
       .default(false)
       .describe(
-        'Connections with TLS 1.3 and HTTP/1.1 move with their virtual IP. Aries then encrypts their records itself, and sends their secrets to the next front. See docs/reference/high-availability.md.',
+        'Connections with TLS 1.3 that carry HTTP/1.1, or raw TCP to a worker, move with their virtual IP. Aries then encrypts their records itself, and sends their secrets to the next front. See docs/reference/high-availability.md.',
       ),
   })
   .prefault({})

@@ -41,7 +41,9 @@ interface SourceInit extends At {
   readonly term: number
   /** Connections do not follow an address that a command moves. */
   readonly canMove: boolean
+  /** See `PlannedMove`. */
   readonly isOptional?: boolean | undefined
+  readonly canWait?: boolean | undefined
   readonly times: Pick<ConfigFile['front'], 'drainTimeoutMs' | 'moveTimeoutMs'>
 }
 
@@ -72,7 +74,12 @@ export async function moveAddress(
   }
   const prepare = async () => {
     await holder.call('awaitCommands', at)
-    const { drainTimeoutMs, moveTimeoutMs } = times
+    const { moveTimeoutMs } = times
+    const drainTimeoutMs = init.canWait ? moveTimeoutMs : times.drainTimeoutMs
+    // The wait for slow responses holds up their clients, so it does not begin if the address would stay anyway.
+    const ageMs = init.canWait ? moveTimeoutMs : drainTimeoutMs + moveTimeoutMs
+    if (init.isOptional && (await all('hasOlderResponse', { address, ageMs })).includes(true))
+      return undefined
     const room = (await offer(drainTimeoutMs)) ?? { queueBytesMax: Number.POSITIVE_INFINITY }
     const queueBytesMax = canMove ? room.queueBytesMax : undefined
     const startMs = performance.now()
@@ -94,6 +101,8 @@ export async function moveAddress(
     const untilMs = performance.now() + moveTimeoutMs + overtimeMs
     await all('shed', { address, timeoutMs: moveTimeoutMs / 2, dropsSyns: canMove })
     await all('settle', { address, timeoutMs: untilMs - performance.now(), overtimeMs })
+    // A long response may have begun since the wait.
+    if (init.canWait && (await all('isBusy', at)).includes(true)) return undefined
     const parkedMs = performance.now()
     const parked = await all('park', at)
     // Afterwards, the network may not pass a reset from this machine.

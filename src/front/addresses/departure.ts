@@ -192,11 +192,7 @@ export class Departure {
   }
 
   #running(): [Tracked, Exchange][] {
-    return this.#open().flatMap((tracked) =>
-      (httpOf(tracked)?.exchanges ?? [])
-        .filter(isAwaited)
-        .map((each): [Tracked, Exchange] => [tracked, each]),
-    )
+    return runningOn(this.#open())
   }
 
   /** The files of finished responses whose rest the kernel still has, and that cannot move with it. */
@@ -319,6 +315,15 @@ export class Departure {
     }
     this.#parking.push(park(stream, tracked, taken).then(parked, failed))
   }
+}
+
+/** The responses that a move would wait for. */
+export function runningOn(connections: readonly Tracked[]): [Tracked, Exchange][] {
+  return connections.flatMap((tracked) =>
+    (httpOf(tracked)?.exchanges ?? [])
+      .filter(isAwaited)
+      .map((each): [Tracked, Exchange] => [tracked, each]),
+  )
 }
 
 function httpOf({ stream }: Tracked): Http1Connection | Http2Connection | undefined {

@@ -6,6 +6,8 @@ export interface PlannedMove {
   readonly to: string
   /** The address stays rather than cut a slow response. */
   readonly isOptional?: boolean
+  /** The move only shares the addresses evenly, so it does not even wait for a slow response. */
+  readonly canWait?: boolean
 }
 
 /** The moves that take all addresses off this front. An address that no other front can hold has none. */

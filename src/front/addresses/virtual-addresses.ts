@@ -53,6 +53,8 @@ const UNSENT_BYTES_MAX = 256 * 1024 * 1024
 /** A front that has just started is heard and connected after this. */
 const TARGET_WAIT_MS = 3_000
 const POLL_MS = 20
+/** The pause after a failback that slow responses have prevented. It doubles, because a try can delay new clients. */
+const PUT_OFF_MS = { first: 5_000, max: 300_000 }
 const STAYS = 'the virtual IP stays on this front, because a move would cut off slow responses'
 const NOT_TAKEN =
   'no other front has taken the virtual IP; fronts of a release before 0.7.0 cannot take over by force'
@@ -120,6 +122,8 @@ export class VirtualAddresses {
   #failure: { readonly text: string; readonly atMs: number; readonly retryMs: number } | undefined
   /** Since when gossip hears a front that the adverts or the links do not reach. */
   readonly #unreachedMs = new Map<string, number>()
+  /** The addresses whose failback waits for slow responses. */
+  readonly #putOff = new Map<string, { readonly pauseMs: number; readonly untilMs: number }>()
 
   constructor(deps: AddressesDeps, entry: FrontEntry, config: Config) {
     this.#deps = { ...deps, log: deps.log.child({ component: 'addresses' }) }
@@ -379,7 +383,7 @@ export class VirtualAddresses {
     return move.finally(() => this.#moves.delete(address))
   }
 
-  async #runMove({ address, to, isOptional }: PlannedMove): Promise<AddressMove> {
+  async #runMove({ address, to, isOptional, canWait }: PlannedMove): Promise<AddressMove> {
     const { log } = this.#deps
     const entry = virtualAddressesOf(this.#config.map).find((each) => each.address === address)
     const { term } = this.#view.addresses.find((each) => each.address === address)!
@@ -390,7 +394,10 @@ export class VirtualAddresses {
     const shards = this.#servingShards()
     const silent = [...this.#own].filter(([shard]) => !shards.includes(shard))
     const abandoned = silent.flatMap(([, { list }]) => list.keysAt(address))
-    log.info({ address, to }, 'moving the address (a virtual IP) to another front')
+    log[canWait ? 'debug' : 'info'](
+      { address, to },
+      'moving the address (a virtual IP) to another front',
+    )
     try {
       const move = await moveAddress(
         {
@@ -406,16 +413,21 @@ export class VirtualAddresses {
           to,
           term,
           isOptional,
+          canWait,
           canMove: entry?.command === undefined,
           times: this.#config.front,
         },
       )
-      if (move === undefined) return failedMove(address, null, STAYS)
+      if (move === undefined) {
+        if (canWait) this.#putOffSharing(address)
+        return failedMove(address, null, STAYS)
+      }
       const { deadMs } = TIMES[this.#config.gossip.preset]
       await this.#when(() => !this.#held().includes(address), 2 * deadMs)
       add(this.counts.moved, move.moved)
       add(this.counts.ended, move.ended)
       this.#failure = undefined
+      this.#putOff.delete(address)
       log.info({ ...move, failure: undefined }, 'address moved')
       return move
     } catch (thrown) {
@@ -437,6 +449,18 @@ export class VirtualAddresses {
     } finally {
       this.#cutIfLost(address)
     }
+  }
+
+  #putOffSharing(address: string): void {
+    const last = this.#putOff.get(address)
+    if (last === undefined) {
+      this.#deps.log.info(
+        { address },
+        'a virtual IP stays on this front while slow responses run, although another front has fewer addresses',
+      )
+    }
+    const pauseMs = last ? Math.min(2 * last.pauseMs, PUT_OFF_MS.max) : PUT_OFF_MS.first
+    this.#putOff.set(address, { pauseMs, untilMs: performance.now() + pauseMs })
   }
 
   /** The connections at an address that another front has are dead. */
@@ -550,9 +574,14 @@ export class VirtualAddresses {
     }
     const staying = virtualAddressesOf(this.#config.map).filter(({ failback }) => !failback)
     const mayShare = (address: string): boolean =>
-      !staying.some((each) => each.address === address) && this.#inherited.countAt(address) === 0
-    const move = betterPlace(this.#reachedViews(), this.#self.id, mayShare, this.#hangs)
-    if (move) void this.#move(move)
+      !staying.some((each) => each.address === address) &&
+      this.#inherited.countAt(address) === 0 &&
+      performance.now() >= (this.#putOff.get(address)?.untilMs ?? 0)
+    const views = this.#reachedViews()
+    const needed = betterPlace(views, this.#self.id, () => false, this.#hangs)
+    const move = needed ?? betterPlace(views, this.#self.id, mayShare, this.#hangs)
+    const canWait = needed === undefined && this.#config.finishTimeoutMs !== undefined
+    if (move) void this.#move({ ...move, isOptional: canWait, canWait })
   }
 
   #askShards(): void {

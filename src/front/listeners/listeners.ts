@@ -225,7 +225,11 @@ export class Listeners {
         log,
         stats,
         handshakeTimeoutMs,
-        movableHandshake: (socket) => this.watcher?.movableHandshake(socket),
+        // A connection to an upstream cannot move.
+        movableHandshake: (socket) =>
+          protocolOf(address) === 'http' || entrance.address.worker
+            ? this.watcher?.movableHandshake(socket)
+            : undefined,
         onClient: (socket) => {
           this.watcher?.replaced(belowTls(socket), socket)
           if (socket instanceof TLSSocket) {

@@ -231,8 +231,7 @@ export class TlsTerminator {
     socket.unref()
     // Inherited by the encrypted socket. A client that half-closes during the handshake has disconnected.
     socket.allowHalfOpen = false
-    const movable =
-      this.#clientChecks || !this.#isHttp ? undefined : this.#deps.movableHandshake(socket)
+    const movable = this.#clientChecks ? undefined : this.#deps.movableHandshake(socket)
     const needsNoHello =
       this.#challenges.size === 0 && !this.#names.hasChoices && movable === undefined
     if (needsNoHello && this.#terms?.redirectHttp !== true) this.#server.emit('connection', socket)
@@ -269,10 +268,14 @@ export class TlsTerminator {
         ? this.#challenges.get(serverName)
         : undefined
       const named = this.#contextFor(serverName) ?? this.#defaults!
-      const protocol = this.#protocolFor(alpn)
-      const isHttp1 = alpn.length === 0 || (protocol !== undefined && protocol !== 'h2')
+      const protocol = this.#isHttp
+        ? this.#protocolFor(alpn)
+        : this.#alpn?.find((each) => alpn.includes(each))
+      // OpenSSL sends the alert to a client that has none of the listener's protocols.
+      const isRefused = alpn.length > 0 && !protocol && (this.#isHttp || this.#alpn !== undefined)
+      const isHttp2 = this.#isHttp && protocol === 'h2'
       if (secureContext !== undefined) this.#answer(socket, secureContext)
-      else if (movable && offersTls13 && !limitsRecords && isHttp1) {
+      else if (movable && offersTls13 && !limitsRecords && !isRefused && !isHttp2) {
         movable(this.#movableContext(named), protocol).then(
           (secured) => this.#secured(secured, socket),
           (error: Error) => this.#failed(error),
