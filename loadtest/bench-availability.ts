@@ -1,18 +1,10 @@
-/** `npm run bench -- availability`: what upgrades, maintenance and failures cost clients, in network namespaces. */
+/** `npm run bench -- availability`: what failures of networks cost clients, in network namespaces. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Option } from 'commander'
 import { isInstalled } from '../test/addresses/programs.ts'
 import { until } from '../test/helpers/until.ts'
 import { type Event, SCENES, type Scene } from './availability/scenes.ts'
-import {
-  playSickness,
-  SICK_EVENTS,
-  type SickEvent,
-  type SickRow,
-} from './availability/sick-machine.ts'
 import { type Harm, PATIENCE_MS, Traffic } from './availability/traffic.ts'
 import { type Outcome, type RunOptions, runBenchmark } from './benchmark.ts'
-import { besideOption } from './beside.ts'
 import { startOrigin } from './handover/systems.ts'
 import { listOption } from './options.ts'
 import { enterOwnNetwork } from './own-network.ts'
@@ -20,7 +12,7 @@ import { formatTable, progress } from './report.ts'
 import { inRounds } from './rounds.ts'
 
 type Part = keyof typeof SCENES
-const PARTS = [...(Object.keys(SCENES) as Part[]), 'sickness' as const]
+const PARTS = Object.keys(SCENES) as Part[]
 const SYSTEMS = ['lan', 'local', 'haproxy']
 /** Each failure lasts at least this long, and then until all clients are served. */
 const FAILURE_MS = 8_000
@@ -29,10 +21,7 @@ const SETTLE_MS = 6_000
 
 interface Options extends RunOptions {
   readonly only?: typeof PARTS
-  readonly sickness?: readonly SickEvent[]
-  readonly warn?: boolean
   readonly systems?: readonly string[]
-  readonly beside?: string
 }
 
 export interface AvailabilityRow extends Harm {
@@ -51,71 +40,49 @@ async function awaitService(traffic: Traffic): Promise<void> {
 
 /** The harm includes that of the repair. */
 async function measure({ rig, address }: Scene, traffic: Traffic, event: Event) {
-  await event.prepare?.()
   await until('one machine has the address', () => rig.machinesWith(address).length === 1)
   const [holder] = rig.machinesWith(address)
   await awaitService(traffic)
   traffic.takeHarm()
   const repair = await event.begin(holder!, rig.ids.find((id) => id !== holder)!)
-  if (typeof repair === 'function') await sleep(FAILURE_MS)
+  await sleep(FAILURE_MS)
   const endedBy = (await traffic.isServedWithin(PATIENCE_MS)) ? 'itself' : 'repair'
-  if (typeof repair === 'function') await repair()
+  repair()
   await sleep(SETTLE_MS)
   await awaitService(traffic)
   return traffic.takeHarm().map((harm) => ({ event: event.name, ...harm, endedBy }) as const)
 }
 
-function faultOf({ isPlanned }: Event, row: AvailabilityRow): string | undefined {
+function faultOf(row: AvailabilityRow): string | undefined {
   if (row.endedBy === 'repair') return 'not served before the repair'
-  if (row.hung > 0) return 'clients hang'
-  if (isPlanned && row.failed > 0) return 'requests fail'
-  return isPlanned && row.traffic === 'worker WebSocket' && row.closed > 0 ? 'closed' : undefined
+  return row.hung > 0 ? 'clients hang' : undefined
 }
 
-async function play(part: Part, system: string, { beside }: Options, faults: string[]) {
+async function play(part: Part, system: string, faults: string[]) {
   const preset = system === 'haproxy' ? undefined : system
   const cleanUps: (() => unknown)[] = []
   const rows: AvailabilityRow[] = []
   try {
-    const scene = await SCENES[part]({ preset, beside, cleanUps })
+    const scene = await SCENES[part]({ preset, cleanUps })
     const { length } = faults
     cleanUps.push(() => faults.length > length && progress(scene.rig.logs(200)))
     await sleep(SETTLE_MS)
-    const traffic = new Traffic(scene.address, scene.backends)
+    const traffic = new Traffic(scene.address)
     cleanUps.push(() => traffic.stop())
     await awaitService(traffic)
     for (const event of scene.events) {
       progress(`${system}: ${event.name}`)
       for (const harm of await measure(scene, traffic, event)) {
         rows.push({ part, system, ...harm })
-        const fault = preset && faultOf(event, rows.at(-1)!)
+        const fault = preset && faultOf(rows.at(-1)!)
         if (fault) faults.push(`${system}, ${event.name}, ${harm.traffic}: ${fault}`)
       }
     }
-    if (traffic.lostWrites > 0) faults.push(`${system}: acknowledged writes are lost`)
   } catch (error) {
     faults.push(`${system}, ${part}: ${(error as Error).message}`)
   }
   for (const cleanUp of cleanUps.toReversed()) await cleanUp()
   return rows
-}
-
-function measureSickness(options: Options, faults: string[]) {
-  const { systems = SYSTEMS, sickness = SICK_EVENTS, warn = false } = options
-  return inRounds(options.rounds, async () => {
-    const round: SickRow[] = []
-    for (const preset of systems.filter((system) => system !== 'haproxy')) {
-      for (const event of sickness) {
-        progress(`${preset}: ${event}`)
-        try {
-          round.push(await playSickness({ event, preset, onlyWarns: warn }))
-        } catch (error) {
-          faults.push(`${preset}, ${event}: ${(error as Error).message}`)
-        }
-      }
-    }
-    return round
-  })
 }
 
 async function run(options: Options): Promise<Outcome> {
@@ -127,12 +94,11 @@ async function run(options: Options): Promise<Outcome> {
   const faults: string[] = []
   const rows = await inRounds(options.rounds, async () => {
     const round: AvailabilityRow[] = []
-    for (const part of only.filter((each) => each !== 'sickness')) {
-      for (const system of possible) round.push(...(await play(part, system, options, faults)))
+    for (const part of only) {
+      for (const system of possible) round.push(...(await play(part, system, faults)))
     }
     return round
   })
-  const sickRows = only.includes('sickness') ? await measureSickness(options, faults) : []
   origin.kill()
   const keys = ['system', 'event', 'traffic', 'failed', 'closed', 'hung'] as const
   const table = formatTable(rows, [
@@ -142,30 +108,16 @@ async function run(options: Options): Promise<Outcome> {
   ])
   const hint =
     possible.length < systems.length ? 'for the peer: apt-get install haproxy keepalived' : ''
-  const sickTable = formatTable(sickRows, [
-    { key: 'system', title: 'system' },
-    { key: 'event', title: 'one machine of three' },
-    { key: 'outageSeconds', title: 'outage seconds', spread: true },
-    { key: 'badPercent', title: 'failed or late after 15 s, %', spread: true },
-    { key: 'namedMs', title: 'named after ms', spread: true },
-    { key: 'workersBefore', title: 'its workers before' },
-    { key: 'workersAfter', title: 'after' },
-    { key: 'closed', title: 'WebSockets closed' },
-  ])
-  const tables = [rows.length > 0 ? table : '', sickRows.length > 0 ? sickTable : '']
-  return { rows: [...rows, ...sickRows], paragraphs: [...tables, hint], faults }
+  return { rows, paragraphs: [table, hint], faults }
 }
 
 await runBenchmark<Options>({
   options: [
     listOption('--only', 'what fails', PARTS),
     listOption('--systems', 'Aries with a preset of gossip, or HAProxy with keepalived', SYSTEMS),
-    listOption('--sickness', 'what is wrong with the sick machine', SICK_EVENTS),
-    new Option('--warn', 'the sick machine stays in service, as with `sickMembers: warn`'),
-    besideOption('the release from which the cluster is upgraded'),
   ],
   rounds: 1,
-  quick: { only: ['machines'], systems: ['lan'] },
-  help: 'Needs root and `apt-get install nftables curl pg-auto-failover-cli postgresql-15-auto-failover`.',
+  quick: { only: ['commands'], systems: ['lan'] },
+  help: 'Needs root and `apt-get install nftables curl`.',
   run,
 })

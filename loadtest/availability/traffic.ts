@@ -9,17 +9,10 @@ import { PORTS } from '../../test/addresses/rig.ts'
 const PAUSE_MS = 200
 /** A client whose connection is open and silent for this long hangs. It gives up then; a browser would not. */
 export const PATIENCE_MS = 15_000
-export const KEYS = ['n1', 'n2', 'n3']
+const CLIENTS_OF_A_WAY = 3
 
-type Way = 'GET' | 'POST' | 'event stream' | 'WebSocket'
-/** `relay` is a worker that never writes. */
-const WAYS = {
-  upstream: ['GET', 'POST', 'event stream', 'WebSocket'],
-  task: ['GET', 'POST', 'event stream'],
-  worker: ['GET', 'POST', 'event stream', 'WebSocket'],
-  relay: ['GET', 'WebSocket'],
-} as const satisfies Record<string, readonly Way[]>
-export type Backend = keyof typeof WAYS
+const WAYS = ['GET', 'POST', 'event stream', 'WebSocket'] as const
+type Way = (typeof WAYS)[number]
 
 export interface Harm {
   /** Requests without a response of status 200. */
@@ -37,16 +30,14 @@ class Client {
   readonly kind: string
   harm = noHarm()
   servedMs = 0
-  lostWrites = 0
   readonly #way: Way
   readonly #url: string
   readonly #agent = new Agent({ keepAlive: true, keepAliveMsecs: 60_000 })
-  #lastWrite = 0
 
-  constructor(address: string, backend: Backend, way: Way, key: string) {
-    this.kind = `${backend} ${way}`
+  constructor(address: string, way: Way) {
+    this.kind = `upstream ${way}`
     this.#way = way
-    this.#url = `http://${address}:${PORTS.http}/${backend}/${key}`
+    this.#url = `http://${address}:${PORTS.http}/upstream/1`
   }
 
   async run(stopped: AbortSignal): Promise<void> {
@@ -75,9 +66,6 @@ class Client {
   async *#responses(signal: AbortSignal): AsyncGenerator {
     if (this.#way === 'GET' || this.#way === 'POST') {
       const response = await this.#ask('', { method: this.#way, agent: this.#agent, signal })
-      const write = Number(response.headers['write'])
-      if (write <= this.#lastWrite) this.lostWrites++
-      this.#lastWrite = write
       yield await finished(response.resume())
       return
     }
@@ -112,16 +100,11 @@ export class Traffic {
   readonly #clients: Client[]
   readonly #stopped = new AbortController()
 
-  constructor(address: string, backends: readonly Backend[]) {
-    this.#clients = backends.flatMap((backend) =>
-      WAYS[backend].flatMap((way) => KEYS.map((key) => new Client(address, backend, way, key))),
+  constructor(address: string) {
+    this.#clients = WAYS.flatMap((way) =>
+      Array.from({ length: CLIENTS_OF_A_WAY }, () => new Client(address, way)),
     )
     for (const client of this.#clients) void client.run(this.#stopped.signal)
-  }
-
-  /** Acknowledged writes whose number was given out again. */
-  get lostWrites(): number {
-    return this.#clients.reduce((sum, each) => sum + each.lostWrites, 0)
   }
 
   /** Resolves with true when each client has been served from now on, or with false after the time. */

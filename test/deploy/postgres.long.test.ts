@@ -1,12 +1,7 @@
 /** `config/deploy/postgres/set-up.sh` with the real pg_auto_failover. `reboot.ts` tries the units. */
 import { spawnSync } from 'node:child_process'
 import t, { type Test } from 'tap'
-import {
-  FIRST,
-  ManagedStore,
-  PASSWORDS,
-  SET_UP,
-} from '../../loadtest/availability/managed-store.ts'
+import { FIRST, ManagedStore, PASSWORDS, SET_UP } from '../../loadtest/year/managed-store.ts'
 import { isInstalled } from '../addresses/programs.ts'
 import { Rig } from '../addresses/rig.ts'
 import { canMakeMachines, inOwnNetwork } from '../helpers/machines.ts'

@@ -24,45 +24,16 @@ function cellOf(rows: readonly AvailabilityRow[]): string {
   return [...counts, ms < NOTICED_MS ? 'no outage' : outage].join(', ')
 }
 
-/** The rows of a sick machine have other figures, and a table of their own. */
-function isOutage({ part }: { readonly part: string }): boolean {
-  return part !== 'sickness'
-}
-
-function valuesOf(rows: readonly AvailabilityRow[], key: 'event' | 'traffic'): string[] {
-  return [...new Set(rows.map((row) => row[key]))]
-}
-
-export function availabilityParts(folder: string): Record<string, string[]> {
-  const reports = new Results<AvailabilityRow>(folder, 'availability').reports.filter(({ rows }) =>
-    rows.some(isOutage),
-  )
+export function networkParts(folder: string): string[] {
+  const { reports } = new Results<AvailabilityRow>(folder, 'availability')
   const newestWith = ({ part, system }: AvailabilityRow) =>
     reports.findLast(({ rows }) => rows.some((row) => row.part === part && row.system === system))
-  const all = reports.flatMap((report) =>
-    report.rows.filter((row) => isOutage(row) && newestWith(row) === report),
-  )
-  const machines = Object.entries(SYSTEMS).flatMap(([system, title]) => {
-    const rows = all.filter((row) => row.part === 'machines' && row.system === system)
-    const events = valuesOf(rows, 'event')
-    const lines = valuesOf(rows, 'traffic').map((traffic) => [
-      traffic,
-      ...events.map((event) =>
-        cellOf(rows.filter((row) => row.traffic === traffic && row.event === event)),
-      ),
-    ])
-    return rows.length === 0 ? [] : markdownTable([title, ...events], lines)
-  })
-  const others = all.filter(({ part }) => part !== 'machines')
-  const networks = valuesOf(others, 'event').map((event) => [
+  const all = reports.flatMap((report) => report.rows.filter((row) => newestWith(row) === report))
+  const lines = [...new Set(all.map(({ event }) => event))].map((event) => [
     event,
     ...Object.keys(SYSTEMS).map((system) =>
-      cellOf(others.filter((row) => row.event === event && row.system === system)),
+      cellOf(all.filter((row) => row.event === event && row.system === system)),
     ),
   ])
-  return {
-    availability: machines,
-    networks: [markdownTable(['failure', ...Object.values(SYSTEMS)], networks)],
-    origins: [originsOf(reports)],
-  }
+  return [markdownTable(['failure', ...Object.values(SYSTEMS)], lines), originsOf(reports)]
 }

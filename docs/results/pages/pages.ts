@@ -4,15 +4,15 @@ import { join } from 'node:path'
 import { BENCHMARKS, CHECKS } from '../../../loadtest/list.ts'
 import type { GeneratedFile } from '../../generated.ts'
 import { figuresTable } from '../../reference/pages/markdown.ts'
-import { availabilityParts } from './availability.ts'
+import { networkParts } from './availability.ts'
 import { balancingParts } from './balancing.ts'
 import { killedParts, otherParts, peersParts } from './comparison.ts'
 import { handoverParts } from './handover.ts'
 import { overloadParts } from './overload.ts'
 import { plainTables } from './plain-tables.ts'
 import { promisesTable } from './promises.ts'
-import { sicknessParts } from './sickness.ts'
 import { siteParts } from './site.ts'
+import { yearParts } from './year.ts'
 
 /** The paragraphs of each part, by its name. */
 type Parts = Readonly<Record<string, readonly string[]>>
@@ -55,9 +55,8 @@ export function figureFiles(folder = join(ROOT, 'docs/figures')): GeneratedFile[
       scaling: plainTables(folder, 'scaling'),
     }),
     filled('docs/results/availability.md', {
-      ...availabilityParts(folder),
-      ...sicknessParts(folder),
-      trials: plainTables(folder, 'trials'),
+      ...yearParts(folder),
+      networks: networkParts(folder),
       push: plainTables(folder, 'push'),
       handover: handoverParts(folder),
       killed: killedParts(folder),

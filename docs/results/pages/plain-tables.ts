@@ -55,15 +55,6 @@ const COLUMNS = {
     writesS: 'new writes after, s',
     echoesS: 'all waiting messages after, s',
   },
-  trials: {
-    kind: 'kind',
-    releases: 'releases',
-    undone: 'undone',
-    deploySeconds: 'the command takes, s',
-    requests: 'requests',
-    failed: 'failed',
-    closed: 'WebSockets closed',
-  },
   push: {
     project: 'project',
     change: 'change',

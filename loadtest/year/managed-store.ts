@@ -20,15 +20,20 @@ import { until } from '../../test/helpers/until.ts'
 
 export type StoreRole = 'primary' | 'standby' | 'monitor'
 
+type Hosts = Pick<Rig, 'ids' | 'machines' | 'indexOf' | 'hostOf'>
+
 interface Server {
   readonly host: string
   readonly state: string
 }
 
-export const SET_UP = readFileSync(
-  join(import.meta.dirname, '../../config/deploy/postgres/set-up.sh'),
-  'utf8',
-)
+const shipped = (file: string): string =>
+  readFileSync(join(import.meta.dirname, '../../config/deploy/postgres', file), 'utf8')
+
+export const SET_UP = shipped('set-up.sh')
+const UNIT = shipped('aries-postgres.service').replaceAll('\\\n', ' ')
+const FAILOVER_SQL = /^Environment="(FAILOVER_SQL=.*)"$/m.exec(UNIT)![1]!
+const BEFORE_STOP = /^ExecStop=-\/bin\/sh -c '(.*)'$/m.exec(UNIT)![1]!.replaceAll('$$', '$')
 export const FIRST = { monitor: 'f3', primary: 'f1', standby: 'f2' }
 const PATH = '/usr/bin:/bin'
 export const PASSWORDS = { FAILOVER_PASSWORD: 'ofTheServers', STORE_PASSWORD: 'ofAries' }
@@ -42,14 +47,19 @@ const AS_POSTGRES = ['unshare', '--mount', '--ipc', 'sh', '-c', BOOT, 'sh']
 
 export class ManagedStore {
   readonly url: string
-  readonly #rig: Rig
+  readonly #rig: Hosts
   readonly #folder = mkdtempSync('/tmp/aries-failover-')
   readonly #managers = new Map<string, ChildProcess>()
 
-  constructor(rig: Rig) {
+  constructor(rig: Hosts) {
     this.#rig = rig
     const hosts = [FIRST.primary, FIRST.standby].map((id) => rig.hostOf(id)).join()
     this.url = `postgres://aries:${PASSWORDS.STORE_PASSWORD}@${hosts}/aries?target_session_attrs=read-write&sslmode=require`
+  }
+
+  /** The machines that run. */
+  get ids(): string[] {
+    return [...this.#managers.keys()]
   }
 
   /** `script`: the text of `set-up.sh`. */
@@ -97,6 +107,15 @@ export class ManagedStore {
   /** As `aries-postgres.service` does. */
   boot(id: string): void {
     this.#managers.set(id, this.#run(id, 'pg_autoctl', 'run'))
+  }
+
+  /** As `aries-postgres.service` does. */
+  async shutDown(id: string): Promise<void> {
+    await this.run(id, 'postgres', 'env', FAILOVER_SQL, 'sh', '-c', `${BEFORE_STOP} || true`)
+    const manager = this.#managers.get(id)!
+    this.#managers.delete(id)
+    manager.kill('SIGTERM')
+    await exitOf(manager)
   }
 
   crash(id: string): void {

@@ -1,0 +1,76 @@
+/** The steady load on all programs, and what it has suffered. */
+import type { EventEmitter } from 'node:events'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { OpenLoop } from '../../test/helpers/load.ts'
+import { rooms, socketIo, tcp } from './connections.ts'
+import { Meter } from './meter.ts'
+import { accounts, orders, type Program, reminders, site, stateless, streams } from './requests.ts'
+import type { Harm, ProgramName } from './year.ts'
+
+const START_GAP_MS = 3_000
+
+type Start = (meter: Meter, upstream: EventEmitter) => Program
+
+/** The pieces of work in a second, and the clients. */
+const PROGRAMS: Record<ProgramName, readonly [number, Start]> = {
+  upstream: [4, (meter) => stateless('/upstream', meter)],
+  site: [4, site],
+  express: [4, (meter) => stateless('/api', meter)],
+  'socket.io': [4, socketIo],
+  workers: [4, accounts],
+  orders: [2, orders],
+  rooms: [4, rooms],
+  tcp: [4, tcp],
+  object: [4, reminders],
+  streams: [1, streams],
+}
+
+export type Harms = ReadonlyMap<ProgramName, Harm>
+
+export class Clients {
+  readonly #running: { name: ProgramName; meter: Meter; program: Program; loop: OpenLoop }[] = []
+
+  /** One program after another, because all would load their code and open their workers on the same cores. */
+  async start(names: readonly ProgramName[], upstream: EventEmitter, note: (text: string) => void) {
+    for (const name of names) {
+      const [perSecond, start] = PROGRAMS[name]
+      const meter = new Meter(perSecond, (text) => note(`${name}: ${text}`))
+      const program = start(meter, upstream)
+      const loop = new OpenLoop(perSecond, (n) => program.work(n)).start()
+      this.#running.push({ name, meter, program, loop })
+      await sleep(START_GAP_MS)
+    }
+  }
+
+  get areWaiting(): boolean {
+    return this.#running.some(({ meter }) => meter.isWaiting)
+  }
+
+  /** The returned function tells the harm from now on. */
+  count(): () => Harms {
+    const before = this.#running.map(({ meter }) => meter.harm)
+    return () =>
+      new Map(
+        this.#running.map(({ name, meter: { harm } }, i) => {
+          const { outageSeconds, failed, closed } = before[i]!
+          const since = {
+            outageSeconds: harm.outageSeconds - outageSeconds,
+            failed: harm.failed - failed,
+            closed: harm.closed - closed,
+          }
+          return [name, since]
+        }),
+      )
+  }
+
+  /** Ends the load, and resolves with the writes that are lost or doubled. */
+  async audit(): Promise<string[]> {
+    await Promise.all(this.#running.map(({ loop }) => loop.stop()))
+    const faults = await Promise.all(this.#running.map(async ({ program }) => program.audit?.()))
+    return faults.flatMap((each) => each ?? [])
+  }
+
+  async stop(): Promise<void> {
+    await Promise.all(this.#running.flatMap(({ loop, program }) => [loop.stop(), program.stop()]))
+  }
+}

@@ -1,0 +1,184 @@
+/**
+ * The machines of the production guide, as network namespaces. Machines 1 and 2 have a front, a node and a server of
+ * PostgreSQL. Machine 3 has a node and the monitor, and machine 4 only joins for a while.
+ */
+import { execFileSync } from 'node:child_process'
+import { appendFileSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { translateClients } from '../../test/addresses/network.ts'
+import { aries, cleanEnv, MAIN, type Outcome } from '../../test/helpers/aries.ts'
+import { Machines } from '../../test/helpers/machines.ts'
+import { pair } from '../../test/helpers/tls.ts'
+import { until } from '../../test/helpers/until.ts'
+import { writeFiles } from '../../test/helpers/write-files.ts'
+import { ManagedStore, PASSWORDS, type StoreRole } from './managed-store.ts'
+import { ADDRESSES, ofGuide, Project } from './project.ts'
+import { Unit } from './unit.ts'
+
+const KEY = 'the key of the cluster that has a year of trouble'
+const PATIENCE_MS = 180_000
+/** A machine has the name of the front that it has, or would have. */
+const MACHINES = ['f1', 'f2', 'f3']
+export const GUEST = 'f4'
+export const WITH_FRONT = ['f1', 'f2']
+
+export const nodeOn = (machine: string): string => machine.replace('f', 'n')
+
+export class Cluster {
+  readonly ids = MACHINES
+  readonly machines: Machines
+  readonly store: ManagedStore
+  readonly project: Project
+  readonly #folder: string
+  readonly #units = new Map<string, Unit>()
+
+  /** Needs `inOwnNetwork`. `folder` gets the disks of the machines, and the logs. */
+  static async create(folder: string): Promise<Cluster> {
+    const machines = await Machines.start(MACHINES.length + 1)
+    // A bridge takes the lowest hardware address of its ports, unless it has one of its own.
+    execFileSync('ip', ['link', 'set', 'switch', 'address', '02:77:00:00:00:fe'])
+    for (const address of ADDRESSES) translateClients(address)
+    return new Cluster(machines, folder)
+  }
+
+  private constructor(machines: Machines, folder: string) {
+    this.machines = machines
+    this.#folder = folder
+    this.store = new ManagedStore(this)
+    const url = this.store.url.replace(`:${PASSWORDS.STORE_PASSWORD}`, '')
+    this.project = new Project(join(folder, 'shop'), url)
+  }
+
+  indexOf(id: string): number {
+    return Number(id.slice(1)) - 1
+  }
+
+  hostOf(id: string): string {
+    return this.machines.address(this.indexOf(id))
+  }
+
+  /** Follows the guide until its first push has ended. */
+  async start(): Promise<void> {
+    await this.store.setUp()
+    for (const machine of MACHINES) this.setUp(machine)
+    await this.#await('/healthz')
+    await this.succeed('push')
+    await this.awaitWhole()
+  }
+
+  /** Gives the machine an empty disk and the files of the guide, and starts its members. */
+  setUp(machine: string): void {
+    const root = join(this.#folder, machine)
+    removeFolder(root)
+    mkdirSync(join(root, 'var'), { recursive: true })
+    const { cert, key } = pair('shop')
+    writeFiles(join(root, 'etc'), {
+      'aries.yaml': ofGuide('machine/aries.yaml').replace('/var/lib/aries', join(root, 'var')),
+      'cluster.yaml': readFileSync(join(this.project.folder, 'config/cluster.yaml')),
+      'site.pem': cert,
+      'site.key': key,
+    })
+    writeFileSync(this.localFileOf(machine), '')
+    const env = cleanEnv({
+      ARIES_CONFIG: join(root, 'etc/aries.yaml'),
+      ARIES_CLUSTER_KEY: KEY,
+      PGPASSWORD: PASSWORDS.STORE_PASSWORD,
+      NODE_COMPILE_CACHE: join(root, 'cache'),
+      STATE_DIRECTORY: join(root, 'var'),
+      LOCAL_FILE: this.localFileOf(machine),
+    })
+    for (const id of membersOn(machine)) {
+      const args = id === machine ? ['front', '--id', id, '--supervise'] : ['node', '--id', id]
+      const command = [...this.machines.on(this.indexOf(id)), process.execPath, MAIN, ...args]
+      const logFile = join(this.#folder, `${id}.log`)
+      const unit = new Unit({ command, cwd: join(root, 'var'), env, logFile })
+      this.#units.set(id, unit)
+      unit.start()
+    }
+  }
+
+  /** The programs read this file. */
+  localFileOf(machine: string): string {
+    return join(this.#folder, machine, 'local-file')
+  }
+
+  unitOf(member: string): Unit {
+    return this.#units.get(member)!
+  }
+
+  /** Stops the units in the order that they ask for. */
+  async shutDown(machine: string): Promise<void> {
+    await Promise.all(membersOn(machine).map((id) => this.unitOf(id).stop()))
+    await this.store.shutDown(machine)
+    this.machines.cut(this.indexOf(machine))
+  }
+
+  cutPower(machine: string): void {
+    this.machines.cut(this.indexOf(machine))
+    for (const id of membersOn(machine)) this.unitOf(id).cutPower()
+    this.store.crash(machine)
+  }
+
+  boot(machine: string): void {
+    this.machines.mend(this.indexOf(machine))
+    this.store.boot(machine)
+    for (const id of membersOn(machine)) this.unitOf(id).start()
+  }
+
+  machineOf(role: StoreRole): Promise<string> {
+    return this.store.machineOf(role)
+  }
+
+  /** Resolves when all members are ready, and PostgreSQL has its standby. */
+  async awaitWhole(): Promise<void> {
+    await this.#await('/readyz')
+    await this.machineOf('standby')
+  }
+
+  /** Runs `aries` in the project, as on the operator's computer. */
+  async aries(...args: string[]): Promise<Outcome> {
+    const outcome = await aries(args, { cwd: this.project.folder, env: { ARIES_CLUSTER_KEY: KEY } })
+    const output = args.includes('--json') ? '' : outcome.stdout
+    this.note(`aries ${args.join(' ')} exits with ${outcome.code}\n${outcome.stderr}${output}`)
+    return outcome
+  }
+
+  /** The same, and rejects if the command fails. Resolves with its output. */
+  async succeed(...args: string[]): Promise<string> {
+    const { code, stdout, stderr } = await this.aries(...args)
+    if (code !== 0) throw new Error(`aries ${args.join(' ')}: ${stdout}${stderr}`)
+    return stdout
+  }
+
+  /** Adds a line to the log of the benchmark, which is beside the logs of the members. */
+  note(text: string): void {
+    appendFileSync(join(this.#folder, 'year.log'), `${new Date().toISOString()} ${text}\n`)
+  }
+
+  /** Leaves only the logs. */
+  async stop(): Promise<void> {
+    for (const unit of this.#units.values()) unit.cutPower()
+    for (const id of this.store.ids)
+      writeFileSync(join(this.#folder, `postgres-${id}.log`), this.store.log(id))
+    this.store.stop()
+    await this.machines.stop()
+    for (const name of ['shop', ...MACHINES, GUEST]) removeFolder(join(this.#folder, name))
+  }
+
+  async #await(path: string): Promise<void> {
+    for (const [id, unit] of this.#units) {
+      if (id === nodeOn(GUEST) && unit.pid === undefined) continue
+      const url = `http://${this.hostOf(id)}:${id.startsWith('f') ? 7300 : 7301}${path}`
+      const isOk = async () => (await fetch(url, { signal: AbortSignal.timeout(2_000) })).ok
+      await until(`${id} responds to ${path}`, isOk, PATIENCE_MS)
+    }
+  }
+}
+
+export function membersOn(machine: string): string[] {
+  return WITH_FRONT.includes(machine) ? [machine, nodeOn(machine)] : [nodeOn(machine)]
+}
+
+function removeFolder(folder: string): void {
+  rmSync(folder, { recursive: true, force: true, maxRetries: 5 })
+}

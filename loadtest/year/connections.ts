@@ -1,0 +1,151 @@
+/**
+ * The clients of the programs that keep connections. A client connects again when its connection ends, and holds back new
+ * messages meanwhile. No message is sent twice.
+ */
+import { EventEmitter, once } from 'node:events'
+import { createInterface } from 'node:readline'
+import { connect } from 'node:tls'
+import { io } from 'socket.io-client'
+import { type ClientOptions, WebSocket } from 'ws'
+import { LATE_MS, type Meter, PATIENCE_MS } from './meter.ts'
+import { ADDRESSES, PORTS } from './project.ts'
+import { expectRight, type Program, paddingOf, TLS } from './requests.ts'
+
+const CLIENTS = 8
+const ROOMS = 4
+const RECONNECT_MS = 250
+const CONNECT_TIMEOUT_MS = 5 * LATE_MS
+
+interface Connection {
+  send(message: string): void
+  end(): void
+}
+
+interface Listener {
+  open(): void
+  message(text: string): void
+  close(reason: string): void
+}
+
+type Dial = (listener: Listener) => Connection
+
+/** A reply is the message with the answer at its end. */
+class Talker {
+  /** The numbers of the messages that have come more than once. */
+  readonly doubled: string[] = []
+  readonly #heard = new Set<string>()
+  readonly #dial: Dial
+  readonly #meter: Meter
+  readonly #events = new EventEmitter().setMaxListeners(0)
+  readonly #stopped = new AbortController()
+  #connection!: Connection
+  /** Aborted when the connection ends. Undefined: the connection is not open. */
+  #open: AbortController | undefined
+
+  constructor(dial: Dial, meter: Meter) {
+    this.#dial = dial
+    this.#meter = meter
+    this.#connect()
+  }
+
+  async ask(n: number): Promise<string> {
+    const patience = AbortSignal.any([AbortSignal.timeout(PATIENCE_MS), this.#stopped.signal])
+    while (!this.#open) await once(this.#events, 'open', { signal: patience })
+    const [connection, { signal }] = [this.#connection, this.#open]
+    connection.send(`${n} ${paddingOf(n)}`)
+    try {
+      const [answer] = await once(this.#events, `${n}`, {
+        signal: AbortSignal.any([patience, signal]),
+      })
+      return answer as string
+    } catch {
+      if (signal.aborted) throw new Error('the connection has ended before the reply')
+      // As after missing heartbeats.
+      connection.end()
+      throw new Error('no reply comes')
+    }
+  }
+
+  stop(): void {
+    this.#stopped.abort()
+    this.#connection.end()
+  }
+
+  #connect(): void {
+    if (this.#stopped.signal.aborted) return
+    const timer = setTimeout(() => this.#connection.end(), CONNECT_TIMEOUT_MS)
+    this.#connection = this.#dial({
+      open: () => {
+        clearTimeout(timer)
+        this.#open = new AbortController()
+        this.#events.emit('open')
+      },
+      message: (text) => {
+        const [number = '', ...words] = text.split(' ')
+        if (this.#heard.has(number)) this.doubled.push(number)
+        this.#heard.add(number)
+        this.#events.emit(number, words.at(-1))
+      },
+      close: (reason) => {
+        clearTimeout(timer)
+        if (this.#open) this.#meter.close(reason)
+        this.#open?.abort()
+        this.#open = undefined
+        setTimeout(() => this.#connect(), RECONNECT_MS)
+      },
+    })
+  }
+}
+
+const addressOf = (client: number): string => ADDRESSES[client % ADDRESSES.length]!
+
+function talking(meter: Meter, dialOf: (client: number) => Dial): Program {
+  const talkers = Array.from({ length: CLIENTS }, (_, i) => new Talker(dialOf(i), meter))
+  return {
+    work: (n) => meter.measure([0], async () => expectRight(await talkers[n % CLIENTS]!.ask(n))),
+    audit: async () =>
+      talkers.flatMap(({ doubled }) => doubled.map((n) => `message ${n} is doubled`)),
+    stop: () => talkers.map((talker) => talker.stop()),
+  }
+}
+
+/** The two clients of a room use different virtual IPs. */
+export function rooms(meter: Meter): Program {
+  return talking(meter, (client) => (listener) => {
+    const room = Math.floor((client * ROOMS) / CLIENTS)
+    const socket = new WebSocket(`wss://${addressOf(client)}/room/${room}`, TLS as ClientOptions)
+    socket.on('error', () => {}).on('open', () => listener.open())
+    socket.on('message', (data: Buffer) => listener.message(data.toString()))
+    socket.on('close', (code, reason) => listener.close(`${code} ${reason.toString()}`))
+    return { send: (message) => socket.send(message), end: () => socket.terminate() }
+  })
+}
+
+export function tcp(meter: Meter): Program {
+  return talking(meter, (client) => (listener) => {
+    const socket = connect({ host: addressOf(client), port: PORTS.tcp, ...TLS })
+    socket.setNoDelay().on('secureConnect', () => listener.open())
+    createInterface(socket)
+      .on('line', (line) => listener.message(line))
+      .on('error', () => {})
+    socket.on('error', () => {}).on('close', () => listener.close(socket.errored?.message ?? 'end'))
+    return { send: (message) => socket.write(`${message}\n`), end: () => socket.destroy() }
+  })
+}
+
+/** The client of Socket.IO, with its own ways to connect again and to hold messages back. */
+export function socketIo(meter: Meter): Program {
+  const sockets = Array.from({ length: CLIENTS }, (_, client) => {
+    // Its requests cannot name another server than the address.
+    const options = { forceNew: true, rejectUnauthorized: false }
+    return io(`https://${addressOf(client)}`, options).on('disconnect', (why) => meter.close(why))
+  })
+  const say = async (n: number): Promise<void> => {
+    const socket = sockets[n % CLIENTS]!.timeout(PATIENCE_MS)
+    expectRight(await socket.emitWithAck('say', `${n} ${paddingOf(n)}`))
+  }
+  return {
+    work: (n) => meter.measure([0], () => say(n)),
+    stop: () => sockets.map((socket) => socket.off('disconnect').close()),
+  }
+}

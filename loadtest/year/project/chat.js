@@ -1,0 +1,3 @@
+import { workerFromNode } from 'aries'
+
+export default workerFromNode(async () => (await import('./chat-server.js')).server)

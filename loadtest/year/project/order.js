@@ -1,0 +1,3 @@
+import Account from './account.js'
+
+export default class Order extends Account {}

@@ -1,0 +1,171 @@
+/** The clients of the programs that get requests. They are those of undici, which repeats only what HTTP/2 has refused unread. */
+import { EventEmitter, once } from 'node:events'
+import { readFileSync } from 'node:fs'
+import { createServer } from 'node:http'
+import { createSecureContext } from 'node:tls'
+import { Agent, request } from 'undici'
+import { SWITCH_ADDRESS } from '../../test/helpers/machines.ts'
+import { tlsFile } from '../../test/helpers/tls.ts'
+import { type Meter, PATIENCE_MS } from './meter.ts'
+import { ADDRESSES, ALARM_MS, PORTS } from './project.ts'
+
+const secureContext = createSecureContext({ ca: readFileSync(tlsFile('ca.pem')) })
+export const TLS = { secureContext, servername: 'shop.example' }
+const ACCOUNTS = 23
+const OBJECTS = 11
+const TOKENS = 40
+const AUDITORS = 8
+
+export interface Program {
+  /** Does the piece of work with this number. */
+  work(n: number): Promise<void>
+  /** Resolves with the acknowledged writes that are lost, and the writes that are doubled. */
+  audit?(): Promise<string[]>
+  stop(): unknown
+}
+
+/** One in nine is too large for one packet. */
+export const paddingOf = (n: number): string => (n % 9 === 0 ? 'x'.repeat(4_000) : '')
+
+export function expectRight(answer: string): void {
+  if (answer !== 'right') throw new Error(`the answer is "${answer.slice(0, 200)}"`)
+}
+
+/** Each request goes to one of the virtual IPs, as by DNS. */
+class Http {
+  readonly #agent: Agent
+
+  constructor(allowH2 = false) {
+    this.#agent = new Agent({ connect: TLS, allowH2, bodyTimeout: PATIENCE_MS })
+  }
+
+  async open(path: string, body?: string) {
+    const address = ADDRESSES[Math.floor(Math.random() * ADDRESSES.length)]!
+    const response = await request(`https://${address}${path}`, {
+      dispatcher: this.#agent,
+      // The drain of a virtual IP holds the next request of a slow client for up to 28 s.
+      headersTimeout: 2 * PATIENCE_MS,
+      headers: { host: TLS.servername, 'content-type': 'text/plain' },
+      ...(body !== undefined && { method: 'POST', body }),
+    })
+    if (response.statusCode === 200) return response.body
+    const text = (await response.body.text()).slice(0, 200)
+    throw new Error(`${path} at ${address} gets ${response.statusCode}: ${text.trim()}`)
+  }
+
+  async text(path: string, body?: string): Promise<string> {
+    return (await this.open(path, body)).text()
+  }
+
+  stop = (): Promise<void> => this.#agent.destroy()
+}
+
+/** The upstream, which is also the webhook of the reminders. `events` gets the id of each reminder. */
+export async function startUpstream() {
+  const events = new EventEmitter().setMaxListeners(0)
+  const server = createServer((incoming, response) => {
+    incoming.resume().on('end', () => {
+      events.emit(incoming.url!)
+      response.end('right')
+    })
+  }).listen(PORTS.upstream, SWITCH_ADDRESS)
+  await once(server, 'listening')
+  return { events, stop: () => server.close().closeAllConnections() }
+}
+
+/** Every second request is a POST. */
+export function stateless(path: string, meter: Meter): Program {
+  const http = new Http()
+  const ask = (n: number) => http.text(path, n % 2 === 0 ? `${n} ${paddingOf(n)}` : undefined)
+  return {
+    work: (n) => meter.measure([0], async () => expectRight(await ask(n))),
+    stop: http.stop,
+  }
+}
+
+/** A visit loads the page and its script, over HTTP/2. */
+export function site(meter: Meter): Program {
+  const http = new Http(true)
+  const visit = async (): Promise<void> => {
+    const [, script] = /src="(.*?)"/.exec(await http.text('/site/'))!
+    expectRight(/=> '(\w+)'/.exec(await http.text(script!))?.[1] ?? 'a script that throws')
+  }
+  return { work: () => meter.measure([0], visit), stop: http.stop }
+}
+
+/** Remembers each write, so that the audit can look for it. A GET of a path lists how often each of its writes was applied. */
+class Writer {
+  readonly http = new Http()
+  /** For each path and write, whether the write was acknowledged. */
+  readonly #writes = new Map<string, Map<string, boolean>>()
+
+  async write(path: string, n: number): Promise<void> {
+    const writes = this.#writes.get(path) ?? new Map<string, boolean>()
+    this.#writes.set(path, writes.set(`${n}`, false))
+    const answer = await this.http.text(path, `${n} ${paddingOf(n)}`)
+    writes.set(`${n}`, true)
+    expectRight(answer)
+  }
+
+  audit = async (): Promise<string[]> => {
+    const faults: string[] = []
+    const paths = this.#writes.entries()
+    const auditor = async (): Promise<void> => {
+      for (const [path, writes] of paths) {
+        const counts = new Map(JSON.parse(await this.http.text(path)) as [string, number][])
+        for (const [write, isAcknowledged] of writes) {
+          const count = counts.get(write) ?? 0
+          if (count > 1) faults.push(`write ${write} to ${path} is doubled`)
+          if (count === 0 && isAcknowledged) faults.push(`write ${write} to ${path} is lost`)
+        }
+      }
+    }
+    await Promise.all(Array.from({ length: AUDITORS }, auditor))
+    return faults
+  }
+}
+
+function writesTo(pathOf: (n: number) => string, meter: Meter): Program {
+  const writer = new Writer()
+  const work = (n: number) => meter.measure([0], () => writer.write(pathOf(n), n))
+  return { work, audit: writer.audit, stop: writer.http.stop }
+}
+
+export const accounts = (meter: Meter): Program =>
+  writesTo((n) => `/account/${n % ACCOUNTS}`, meter)
+export const orders = (meter: Meter): Program => writesTo((n) => `/order/${n}`, meter)
+
+/** The work ends when the alarm has called the webhook. */
+export function reminders(meter: Meter, upstream: EventEmitter): Program {
+  const writer = new Writer()
+  const remind = async (n: number): Promise<void> => {
+    const signal = AbortSignal.timeout(PATIENCE_MS)
+    const reminded = once(upstream, `/reminded/${n}`, { signal }).catch(() => {
+      throw new Error(`the alarm of /reminders/${n % OBJECTS} does not come`)
+    })
+    await Promise.all([writer.write(`/reminders/${n % OBJECTS}`, n), reminded])
+  }
+  const work = (n: number) => meter.measure([ALARM_MS], () => remind(n))
+  return { work, audit: writer.audit, stop: writer.http.stop }
+}
+
+/** Each answer has a token for each second. */
+export function streams(meter: Meter): Program {
+  const http = new Http()
+  const dueMs = Array.from({ length: TOKENS }, (_, token) => token * 1_000)
+  const read = async (arrived: () => void): Promise<void> => {
+    let [count, rest] = [0, '']
+    const path = `/tokens?count=${TOKENS}&beganMs=${Date.now()}`
+    for await (const part of await http.open(path, '')) {
+      const events = `${rest}${part}`.split('\n\n')
+      rest = events.pop()!
+      for (const event of events) {
+        expectRight(event.slice('data: '.length))
+        count++
+        arrived()
+      }
+    }
+    if (count < TOKENS) throw new Error(`the answer ends after ${count} tokens`)
+  }
+  return { work: () => meter.measure(dueMs, read), stop: http.stop }
+}

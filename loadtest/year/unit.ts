@@ -1,0 +1,78 @@
+/** Runs a program as systemd runs the shipped units: `Restart=on-failure`, `RestartSec=1` and `KillMode=mixed`. */
+import { type ChildProcess, spawn } from 'node:child_process'
+import { closeSync, openSync } from 'node:fs'
+import { exitOf, signalTree } from '../../test/helpers/exit.ts'
+import { leash } from '../../test/helpers/leash.ts'
+
+const RESTART_MS = 1_000
+/** That of a node. */
+const STOP_TIMEOUT_MS = 675_000
+
+export interface UnitInit {
+  readonly command: readonly string[]
+  readonly cwd: string
+  readonly env: NodeJS.ProcessEnv
+  readonly logFile: string
+}
+
+export class Unit {
+  readonly #init: UnitInit
+  #child: ChildProcess | undefined
+  #restart: NodeJS.Timeout | undefined
+
+  constructor(init: UnitInit) {
+    this.#init = init
+  }
+
+  /** Of the main process. Undefined: the unit does not run. */
+  get pid(): number | undefined {
+    return this.#child?.pid
+  }
+
+  start(): void {
+    const { command, cwd, env, logFile } = this.#init
+    const log = openSync(logFile, 'a')
+    const stdio = ['ignore' as const, log, log]
+    const child = spawn(command[0]!, command.slice(1), { cwd, env, stdio, detached: true })
+    closeSync(log)
+    leash(child)
+    this.#child = child
+    child.once('exit', (code) => {
+      killGroup(child.pid!)
+      if (this.#child !== child) return
+      this.#child = undefined
+      if (code !== 0) this.#restart = setTimeout(() => this.start(), RESTART_MS)
+    })
+  }
+
+  /** Resolves when the main process has ended. */
+  async stop(): Promise<void> {
+    const child = this.#letGo()
+    if (!child?.kill('SIGTERM')) return
+    const timer = setTimeout(() => killGroup(child.pid!), STOP_TIMEOUT_MS)
+    await exitOf(child)
+    clearTimeout(timer)
+  }
+
+  /** Ends all processes, without giving any of them the time to notice the end of another. */
+  cutPower(): void {
+    const pid = this.#letGo()?.pid
+    if (pid === undefined) return
+    for (const signal of ['SIGSTOP', 'SIGKILL'] as const) signalTree(pid, signal)
+  }
+
+  #letGo(): ChildProcess | undefined {
+    const child = this.#child
+    this.#child = undefined
+    clearTimeout(this.#restart)
+    return child
+  }
+}
+
+function killGroup(pid: number): void {
+  try {
+    process.kill(-pid, 'SIGKILL')
+  } catch {
+    // No process is left.
+  }
+}

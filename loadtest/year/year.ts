@@ -1,0 +1,134 @@
+/** The model of a year: how often each event happens, and what the measured events add up to. */
+import { spreadOf, withSpread } from '../rounds.ts'
+
+/** The times that each event happens in a year. */
+export const WEIGHTS = {
+  calm: 0,
+  push: 100,
+  'bad-push': 5,
+  rollback: 1,
+  routes: 50,
+  upgrade: 12,
+  reboot: 36,
+  join: 12,
+  backup: 365,
+  crash: 12,
+  'power-cut': 2,
+  'primary-cut': 1,
+  sick: 3,
+}
+export type EventName = keyof typeof WEIGHTS
+export const EVENT_NAMES = Object.keys(WEIGHTS) as EventName[]
+
+export const PROGRAM_NAMES = [
+  'upstream',
+  'site',
+  'express',
+  'socket.io',
+  'workers',
+  'orders',
+  'rooms',
+  'tcp',
+  'object',
+  'streams',
+] as const
+export type ProgramName = (typeof PROGRAM_NAMES)[number]
+
+/** What 99.999 % leave of a year. */
+export const FIVE_NINES_SECONDS = 315
+/** Harm that does not end by itself lasts until a person has found and repaired its cause. */
+export const REPAIR_SECONDS = 15 * 60
+
+export interface Harm {
+  /** The share of the work that failed, was cut or was late, summed over the seconds. */
+  readonly outageSeconds: number
+  /** Requests, messages and answers that failed or were cut. */
+  readonly failed: number
+  /** WebSockets and TCP connections that ended. */
+  readonly closed: number
+}
+
+/** One event that has happened. */
+export interface Play {
+  readonly round: number
+  readonly event: EventName
+  /** What was drawn, such as the machine. */
+  readonly drawn: string
+  readonly isHealed: boolean
+  /** Lacks the programs that were not harmed. */
+  readonly harm: Partial<Record<ProgramName, Harm>>
+}
+
+/** The mean of the plays of an event. */
+export function meanOf(plays: readonly Play[], event: EventName, program: ProgramName): Harm {
+  const own = plays.filter((play) => play.event === event)
+  const mean = (key: keyof Harm): number =>
+    own.reduce((sum, { harm }) => sum + (harm[program]?.[key] ?? 0) / own.length, 0)
+  return { outageSeconds: mean('outageSeconds'), failed: mean('failed'), closed: mean('closed') }
+}
+
+export function yearSecondsOf(plays: readonly Play[], program: ProgramName): number {
+  const secondsOf = (event: EventName): number =>
+    WEIGHTS[event] * meanOf(plays, event, program).outageSeconds
+  return EVENT_NAMES.reduce((sum, event) => sum + secondsOf(event), 0)
+}
+
+/** The year that each round alone would give. */
+function yearsOfRounds(plays: readonly Play[], program: ProgramName): number[] {
+  const rounds = Map.groupBy(plays, ({ round }) => round).values()
+  return Array.from(rounds, (own) => yearSecondsOf(own, program))
+}
+
+/** `1.5; 3` for 1.5 outage seconds and three closed connections. */
+export function cellOf({ outageSeconds, closed }: Harm): string {
+  const seconds = outageSeconds === 0 ? '0' : outageSeconds.toFixed(outageSeconds < 0.1 ? 2 : 1)
+  return closed === 0 ? seconds : `${seconds}; ${Math.ceil(closed)}`
+}
+
+/** The titles, a row for each event that was played, and the sum with the lowest and the highest round. */
+export function tableOf(
+  plays: readonly Play[],
+  programs: readonly ProgramName[] = PROGRAM_NAMES,
+): string[][] {
+  const rows = EVENT_NAMES.filter((event) => plays.some((play) => play.event === event)).map(
+    (event) => [
+      event,
+      `${WEIGHTS[event]}`,
+      ...programs.map((program) => cellOf(meanOf(plays, event, program))),
+    ],
+  )
+  const years = programs.map((program) => {
+    const spread = spreadOf(yearsOfRounds(plays, program))
+    return withSpread(yearSecondsOf(plays, program), spread, (seconds) => seconds.toFixed(0))
+  })
+  const title = rows.length === EVENT_NAMES.length ? 'the year, s' : 'these rows in a year, s'
+  const sum = rows.length > 0 ? [[title, '', ...years]] : []
+  return [['event', 'a year', ...programs], ...rows, ...sum]
+}
+
+export function titleOf({ event, drawn }: Pick<Play, 'event' | 'drawn'>): string {
+  return drawn === '' ? event : `${event}, ${drawn}`
+}
+
+/** The planned events, and the programs whose work may fail in them. Socket.IO restarts with new code or on another node. */
+const MAY_FAIL: Partial<Record<EventName, readonly string[]>> = {
+  calm: [],
+  push: ['socket.io'],
+  routes: [],
+  upgrade: ['socket.io'],
+  reboot: ['socket.io'],
+  join: ['socket.io'],
+  backup: [],
+}
+
+/** A sentence for each program whose work has failed although the event was planned. */
+export function plannedFailuresOf(play: Play): string[] {
+  const excused = MAY_FAIL[play.event]
+  if (excused === undefined) return []
+  // The move of a virtual IP cuts long answers. The machine of the monitor has no front.
+  const movesAddress = play.event === 'reboot' && play.drawn !== 'monitor'
+  return Object.entries(play.harm)
+    .filter(([name, { failed }]) => failed > 0 && !excused.includes(name))
+    .filter(([name]) => !(movesAddress && name === 'streams'))
+    .map(([name, { failed }]) => `${titleOf(play)}: ${failed} failed in \`${name}\``)
+}
