@@ -1,6 +1,7 @@
-/** Moves of an address that can wait leave running work alone. */
+/** Moves of an address, and a front that is replaced with its address, leave running work alone. */
 import { once } from 'node:events'
 import { createServer, type IncomingMessage, request, type ServerResponse } from 'node:http'
+import { createConnection, type Socket } from 'node:net'
 import { text } from 'node:stream/consumers'
 import { connect } from 'node:tls'
 import t from 'tap'
@@ -13,8 +14,14 @@ if (code !== undefined) process.exit(code)
 
 const ADDRESSES = ['10.77.0.101', '10.77.0.102']
 const FRONT = { moveTls: true, moveTimeoutMs: 1_000, drainTimeoutMs: 1_000, shards: 1 }
+const HANDOVER = { handoverSpreadMs: 300_000, handoverTimeoutMs: 300_000 }
 /** Longer than a front waits before its failback, plus the whole move. */
 const FAILBACK_MS = 7_000
+
+async function echo(socket: Socket, words: string): Promise<string> {
+  socket.write(words)
+  return String((await once(socket, 'data', { signal: AbortSignal.timeout(30_000) }))[0])
+}
 
 t.test('two fronts with two addresses', { skip: whyNoVirtualIps() }, async (t) => {
   const rig = await Rig.create({
@@ -24,7 +31,7 @@ t.test('two fronts with two addresses', { skip: whyNoVirtualIps() }, async (t) =
     config: {
       edition: 2,
       gossip: { preset: 'local' },
-      front: FRONT,
+      front: { ...FRONT, ...HANDOVER },
       routes: [{ path: '/answer', upstreams: [`http://${SWITCH_ADDRESS}:${PORTS.upstream}`] }],
     },
   })
@@ -64,14 +71,33 @@ t.test('two fronts with two addresses', { skip: whyNoVirtualIps() }, async (t) =
     await t.rejects(once(dial('other'), 'secureConnect'), /no application protocol/)
     const socket = dial('other', 'mirror').on('error', () => {})
     t.teardown(() => void socket.destroy())
-    const echo = async (words: string): Promise<string> => {
-      socket.write(words)
-      return String((await once(socket, 'data', { signal: AbortSignal.timeout(30_000) }))[0])
-    }
-    t.equal(await echo('before'), 'before')
+    t.equal(await echo(socket, 'before'), 'before')
     t.equal(socket.alpnProtocol, 'mirror')
     const [move] = await rig.handOver(await rig.holder(ADDRESSES[0]!))
     t.match(move, { moved: { tcp: 1 }, failure: null })
-    t.equal(await echo('after'), 'after')
+    t.equal(await echo(socket, 'after'), 'after')
+  })
+
+  await t.test('a replaced front serves its sessions beside those of its successor', async (t) => {
+    const dial = (): Socket => {
+      const socket = createConnection(PORTS.tcp, rig.hostOf('f1')).on('error', () => {})
+      t.teardown(() => void socket.destroy())
+      return socket
+    }
+    const old = dial()
+    t.equal(await echo(old, 'before'), 'before')
+    const { pid } = await rig.status('f1')
+    process.kill(pid, 'SIGUSR2')
+    await until('a new process serves', async () => (await rig.status('f1')).pid !== pid)
+    const successor = (await rig.status('f1')).pid
+    t.teardown(() => void process.kill(successor, 'SIGKILL'))
+    const hasClients = async (): Promise<boolean> => {
+      await echo(dial(), 'new')
+      return /^aries_front_connections\{.*"(?:websocket|tcp)".*\} [1-9]/m.test(
+        await rig.read('f1', '/metrics'),
+      )
+    }
+    await until('the new process has a session at the same host', hasClients)
+    t.equal(await echo(old, 'after'), 'after')
   })
 })

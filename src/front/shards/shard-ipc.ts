@@ -57,6 +57,8 @@ export interface ShardSetup extends Pick<Inheritance, 'unhealthy' | 'draining'> 
   readonly shard: number
   /** Wall clock at the start of the thread. Together with front and shard, it identifies a session. */
   readonly boot: number
+  /** It takes the place of a shard in a process that still runs. */
+  readonly hasPredecessor?: boolean
   /** Buffer of the `Board`. */
   readonly board: SharedArrayBuffer
   /** Memory of the `SharedCounts`. Undefined: the front has one shard. */

@@ -145,7 +145,13 @@ export class Shard {
     this.#shardCount = setup.shardCount ?? 1
     this.#sessions = new ClientSessions(
       { log, links, owners: this.#owners, stats, samplerOf: (node) => meters.messageSampler(node) },
-      { front: setup.front, shard: setup.shard, boot: setup.boot, takesPings: true },
+      {
+        front: setup.front,
+        shard: setup.shard,
+        boot: setup.boot,
+        takesPings: true,
+        hasPredecessor: setup.hasPredecessor === true,
+      },
       sessionsLimits(config),
     )
     this.#webSockets = new WebSocketClients({ log, sessions: this.#sessions, stats }, config)

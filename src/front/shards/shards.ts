@@ -200,8 +200,9 @@ export class Shards {
       if (this.#stopping) return
     }
     const shares = sharesOf(inherited, count)
+    const { hasPredecessor = false } = this.#init
     for (let shard = 0; shard < count; shard++)
-      this.#spawn(shard, shares[shard]!, this.#init.hasPredecessor ? 'first' : 'meanwhile')
+      this.#spawn(shard, shares[shard]!, hasPredecessor ? 'first' : 'meanwhile', hasPredecessor)
     const started = await Promise.allSettled([...this.#handles.values()].map(({ ready }) => ready))
     const failed = started.find((result) => result.status === 'rejected')
     if (failed === undefined) return
@@ -312,6 +313,7 @@ export class Shards {
     shard: number,
     inherited: readonly ListeningSocket[],
     warmsUp: 'first' | 'meanwhile' | 'never',
+    hasPredecessor = false,
   ): void {
     const resources = this.#init.withoutThreads ? undefined : new RingResources()
     const common = this.#init.setup()
@@ -325,6 +327,7 @@ export class Shards {
       hasGates: true,
       resources: resources?.buffer,
       boot: this.#deps.world.clock.wallMs(),
+      hasPredecessor,
       inherited,
     }
     const { log, reports, gates } = this.#deps

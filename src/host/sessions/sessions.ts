@@ -272,9 +272,11 @@ export class HostSessions {
     return isOver
   }
 
-  #hello(link: SessionLink, { front, shard, boot, takesPings }: FrameOf<'hello'>): void {
+  #hello(link: SessionLink, hello: FrameOf<'hello'>): void {
+    const { front, shard, boot, takesPings, hasPredecessor } = hello
     link.front = { front, shard, boot }
     link.takesPings = takesPings === true
+    if (hasPredecessor) return
     for (const session of this.#sessions.values()) {
       const fieldOf = session.front
       const isOld = fieldOf.front === front && fieldOf.shard === shard && fieldOf.boot < boot

@@ -232,6 +232,8 @@ export type Frame =
       readonly boot: number
       /** It accepts `relay-pings` and `ping`. Fronts before 0.8.0 do not, nor do workers and tasks that are clients. */
       readonly takesPings?: boolean
+      /** The shard of an earlier `boot` has not died, but is being replaced, and still serves its sessions. */
+      readonly hasPredecessor?: boolean
     }
   /** Front → host: a client opens a WebSocket to the worker. The host replies `accept` or `refuse`. */
   | {
@@ -333,7 +335,13 @@ const headers = list((pair) => Array.isArray(pair) && pair.length === 2 && pair.
 const pingData = (value: unknown): boolean => value instanceof Uint8Array && value.length <= 125
 
 const SHAPES: Shapes = {
-  hello: { front: text, shard: count, boot: count, takesPings: optional(flag) },
+  hello: {
+    front: text,
+    shard: count,
+    boot: count,
+    takesPings: optional(flag),
+    hasPredecessor: optional(flag),
+  },
   open: {
     sid,
     worker: workerName,
