@@ -4,7 +4,7 @@ import { createServer, type IncomingMessage, request, type ServerResponse } from
 import { createConnection, type Socket } from 'node:net'
 import { text } from 'node:stream/consumers'
 import { connect } from 'node:tls'
-import t from 'tap'
+import t, { type Test } from 'tap'
 import { inOwnNetwork, SWITCH_ADDRESS } from '../helpers/machines.ts'
 import { until } from '../helpers/until.ts'
 import { PORTS, Rig, whyNoVirtualIps } from './rig.ts'
@@ -50,20 +50,22 @@ t.test('two fronts with two addresses', { skip: whyNoVirtualIps() }, async (t) =
   const areShared = (): boolean => holders().sort().join() === 'f1,f2'
   await until('each front has an address', areShared)
 
-  await t.test('a failback waits until long answers have ended', async (t) => {
+  const waitsFor = (method: string) => async (t: Test) => {
     await rig.succeed('f2', 'drain', 'f2')
     const bodies = []
     for (const address of ADDRESSES) {
-      const sent = request(`http://${address}:${PORTS.http}/answer`, { method: 'POST' }).end()
+      const sent = request(`http://${address}:${PORTS.http}/answer`, { method }).end()
       const [response] = (await once(sent, 'response')) as [IncomingMessage]
       bodies.push(text(response).catch((error: Error) => error.message))
     }
     await rig.succeed('f2', 'undrain', 'f2')
     await t.rejects(until('an address has moved', areShared, FAILBACK_MS))
-    for (const answer of answers) answer.end('last')
+    for (const answer of answers.splice(0)) answer.end('last')
     t.same(await Promise.all(bodies), ['first last', 'first last'])
     await until('each front has an address', areShared)
-  })
+  }
+  await t.test('a failback waits until long answers have ended', waitsFor('POST'))
+  await t.test('a failback waits for downloads of unknown length', waitsFor('GET'))
 
   await t.test('raw TCP to a worker moves with its TLS', async (t) => {
     const dial = (...ALPNProtocols: string[]) =>

@@ -93,6 +93,7 @@ t.test('a store that waits for the restart of its server is not lost meanwhile',
   await rounds()
   clock.runUntil(4_900)
   t.equal(committer.outage, undefined)
+  t.ok(committer.isStalled, 'what piles up counts towards the limit of memory')
   clock.runUntil(5_300)
   t.equal(committer.outage, 'the store has not answered for 5300 ms')
 })

@@ -78,8 +78,8 @@ export async function moveAddress(
     const drainTimeoutMs = init.canWait ? moveTimeoutMs : times.drainTimeoutMs
     // The wait for slow responses holds up their clients, so it does not begin if the address would stay anyway.
     const ageMs = init.canWait ? moveTimeoutMs : drainTimeoutMs + moveTimeoutMs
-    if (init.isOptional && (await all('hasOlderResponse', { address, ageMs })).includes(true))
-      return undefined
+    const older = { address, ageMs, withDownloads: init.canWait === true }
+    if (init.isOptional && (await all('hasOlderResponse', older)).includes(true)) return undefined
     const room = (await offer(drainTimeoutMs)) ?? { queueBytesMax: Number.POSITIVE_INFINITY }
     const queueBytesMax = canMove ? room.queueBytesMax : undefined
     const startMs = performance.now()

@@ -14,7 +14,13 @@ import { type ListenerAddress, listenerKey } from '../listeners/listen.ts'
 import type { ClientWatcher } from '../listeners/listeners.ts'
 import type { MovableHandshake } from '../listeners/tls.ts'
 import { ClosingSockets } from './closing.ts'
-import { Departure, type ParkedHere, type Room, runningOn } from './departure.ts'
+import {
+  Departure,
+  hasOlderResponse,
+  type OlderResponse,
+  type ParkedHere,
+  type Room,
+} from './departure.ts'
 import { type Carried, type Owners, resume } from './parked.ts'
 import { admit } from './system/conntrack.ts'
 import { libc } from './system/libc.ts'
@@ -123,8 +129,8 @@ export class AddressConnections implements ClientWatcher {
 
     // At the front that gives the address away.
 
-    hasOlderResponse: ({ address, ageMs }: At & { ageMs: number }): boolean =>
-      runningOn(this.#tracker.at(address)).some(([, exchange]) => exchange.ageMs > ageMs),
+    hasOlderResponse: ({ address, ...wanted }: At & OlderResponse): boolean =>
+      hasOlderResponse(this.#tracker.at(address), wanted),
     awaitResponses: ({
       address,
       timeoutMs,

@@ -192,7 +192,11 @@ export class Departure {
   }
 
   #running(): [Tracked, Exchange][] {
-    return runningOn(this.#open())
+    return this.#open().flatMap((tracked) =>
+      (httpOf(tracked)?.exchanges ?? [])
+        .filter(isAwaited)
+        .map((each): [Tracked, Exchange] => [tracked, each]),
+    )
   }
 
   /** The files of finished responses whose rest the kernel still has, and that cannot move with it. */
@@ -317,13 +321,18 @@ export class Departure {
   }
 }
 
-/** The responses that a move would wait for. */
-export function runningOn(connections: readonly Tracked[]): [Tracked, Exchange][] {
-  return connections.flatMap((tracked) =>
-    (httpOf(tracked)?.exchanges ?? [])
-      .filter(isAwaited)
-      .map((each): [Tracked, Exchange] => [tracked, each]),
-  )
+export interface OlderResponse {
+  readonly ageMs: number
+  /** Also count the responses of unknown length to a GET, for which no move waits. Event streams never count. */
+  readonly withDownloads: boolean
+}
+
+export function hasOlderResponse(connections: readonly Tracked[], wanted: OlderResponse): boolean {
+  const isDownload = (each: Exchange): boolean =>
+    !each.isOver && !each.isEventStreamOfGet && !each.head.carriesMessages
+  const counts = (each: Exchange): boolean =>
+    each.ageMs > wanted.ageMs && (isAwaited(each) || (wanted.withDownloads && isDownload(each)))
+  return connections.some((tracked) => httpOf(tracked)?.exchanges.some(counts))
 }
 
 function httpOf({ stream }: Tracked): Http1Connection | Http2Connection | undefined {

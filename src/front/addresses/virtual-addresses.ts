@@ -452,7 +452,9 @@ export class VirtualAddresses {
   }
 
   #putOffSharing(address: string): void {
-    const last = this.#putOff.get(address)
+    const known = this.#putOff.get(address)
+    // After a longer time without a try, this is another failback.
+    const last = known && performance.now() < known.untilMs + PUT_OFF_MS.max ? known : undefined
     if (last === undefined) {
       this.#deps.log.info(
         { address },

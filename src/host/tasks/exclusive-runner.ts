@@ -46,7 +46,7 @@ const LONG_WAIT_MS = 250
 const WAITING_RUNS_MAX = 32
 /** A first run that uses more CPU time before it waits does work of its own. A higher value lets such tasks block a shared thread. */
 const COMPILE_MS_MAX = 200
-/** The rest of a first run must be light until the run has waited so long, which includes a few parts of a slow stream. */
+/** The rest of a first run must be light for so long, which includes a few parts of a slow stream. */
 const REST_MS = 2_000
 /**
  * How many requests a new task gets at a time. The others wait for the moment until it is known how
@@ -91,6 +91,8 @@ export class ExclusiveRun {
   isLight = false
   /** What the run had used at the last step of `#measureRest`. Undefined: the rest of the run is not measured. */
   restUsage: RunUsage | undefined
+  /** The rest is measured until the run has waited so long. */
+  restEndMs = 0
   aborted = false
   reason: AriesError | undefined
   #listener: (() => void) | undefined
@@ -381,6 +383,7 @@ export class ExclusiveRunner {
     run.waitsLong = true
     run.isLight = isLight(usage)
     if (!run.isLight && usage.isFirst && usage.cpuMs < COMPILE_MS_MAX) run.restUsage = usage
+    run.restEndMs = usage.waitedMs + REST_MS
     this.#waitingRuns++
     this.#events.measured(run, usage)
     this.#startWaiting()
@@ -397,8 +400,8 @@ export class ExclusiveRunner {
     const step = { cpuMs: usage.cpuMs - before.cpuMs, waitedMs, isFirst: true }
     // A task that is not new has computed in a later run, or has blocked a shared thread.
     const mayShare = isLight(step) && this.#init.isNew(run.task.name)
-    run.restUsage = mayShare && usage.waitedMs < REST_MS ? usage : undefined
-    if (mayShare && usage.waitedMs >= REST_MS) this.#events.measured(run, step)
+    run.restUsage = mayShare && usage.waitedMs < run.restEndMs ? usage : undefined
+    if (mayShare && usage.waitedMs >= run.restEndMs) this.#events.measured(run, step)
   }
 
   #memoryError({ task, memory }: ExclusiveRun): AriesError | undefined {

@@ -108,9 +108,10 @@ export class Committer {
     return `the store has not answered for ${Math.round(this.#clock.nowMs() - sentMs)} ms`
   }
 
-  /** Whether records pile up: in an outage, or behind a large transaction that is stuck while small ones get answers. */
+  /** Whether records pile up: in an outage, in a failover, or behind a large transaction that is stuck while small ones get answers. */
   get isStalled(): boolean {
-    return this.outage !== undefined || this.#large.lateMs > this.#timeoutMs
+    const waitedMs = Math.max(this.#small.silentMs, this.#large.lateMs)
+    return this.outage !== undefined || waitedMs > ANSWER_TIMEOUT_MS
   }
 
   /** Whether the last commit failed and the store has not answered since. */
