@@ -6,6 +6,7 @@ import { execFileSync } from 'node:child_process'
 import { appendFileSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { translateClients } from '../../test/addresses/network.ts'
+import { nodeBeside } from '../../test/addresses/rig.ts'
 import { aries, cleanEnv, MAIN, type Outcome } from '../../test/helpers/aries.ts'
 import { Machines } from '../../test/helpers/machines.ts'
 import { pair } from '../../test/helpers/tls.ts'
@@ -21,8 +22,6 @@ const PATIENCE_MS = 180_000
 const MACHINES = ['f1', 'f2', 'f3']
 export const GUEST = 'f4'
 export const WITH_FRONT = ['f1', 'f2']
-
-export const nodeOn = (machine: string): string => machine.replace('f', 'n')
 
 export class Cluster {
   readonly ids = MACHINES
@@ -167,7 +166,7 @@ export class Cluster {
 
   async #await(path: string): Promise<void> {
     for (const [id, unit] of this.#units) {
-      if (id === nodeOn(GUEST) && unit.pid === undefined) continue
+      if (id === nodeBeside(GUEST) && unit.pid === undefined) continue
       const url = `http://${this.hostOf(id)}:${id.startsWith('f') ? 7300 : 7301}${path}`
       const isOk = async () => (await fetch(url, { signal: AbortSignal.timeout(2_000) })).ok
       await until(`${id} responds to ${path}`, isOk, PATIENCE_MS)
@@ -176,7 +175,7 @@ export class Cluster {
 }
 
 export function membersOn(machine: string): string[] {
-  return WITH_FRONT.includes(machine) ? [machine, nodeOn(machine)] : [nodeOn(machine)]
+  return WITH_FRONT.includes(machine) ? [machine, nodeBeside(machine)] : [nodeBeside(machine)]
 }
 
 function removeFolder(folder: string): void {

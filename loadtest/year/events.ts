@@ -2,6 +2,7 @@
 import { rmSync, writeFileSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { type Random, sample } from '../../src/base/world.ts'
+import { nodeBeside } from '../../test/addresses/rig.ts'
 import type { NodeStatusInfo } from '../../test/helpers/admin.ts'
 import {
   delayPackets,
@@ -11,7 +12,7 @@ import {
   type Repair,
 } from '../../test/helpers/bad-links.ts'
 import { until } from '../../test/helpers/until.ts'
-import { type Cluster, GUEST, membersOn, nodeOn, WITH_FRONT } from './cluster.ts'
+import { type Cluster, GUEST, membersOn, WITH_FRONT } from './cluster.ts'
 import type { StoreRole } from './managed-store.ts'
 import type { EventName } from './year.ts'
 
@@ -84,7 +85,7 @@ async function joinAndLeave(cluster: Cluster): Promise<void> {
   await sleep(CALM_MS)
   cluster.project.setNodes(3)
   await cluster.succeed('push')
-  const hasLeft = (): boolean => cluster.unitOf(nodeOn(GUEST)).pid === undefined
+  const hasLeft = (): boolean => cluster.unitOf(nodeBeside(GUEST)).pid === undefined
   await until('the fourth node has left', hasLeft, LEAVE_TIMEOUT_MS)
 }
 

@@ -71,7 +71,7 @@ export interface Move {
   readonly failure: string | null
 }
 
-function nodeBeside(front: string): string {
+export function nodeBeside(front: string): string {
   return front.replace('f', 'n')
 }
 
