@@ -2,6 +2,13 @@
 import { execFileSync } from 'node:child_process'
 import { globSync, readFileSync } from 'node:fs'
 import t from 'tap'
+import { V8_FLAGS } from '../src/cli/dev/process-run.ts'
+
+t.test('the flags of `aries dev` keep the compiled code of Node valid', async (t) => {
+  const tagWith = (flags: readonly string[]): string =>
+    execFileSync(process.execPath, [...flags, '--print', 'v8.cachedDataVersionTag()']).toString()
+  t.equal(tagWith(V8_FLAGS), tagWith([]))
+})
 
 t.test('the zod of authors still generates code beside `aries/testing`', async (t) => {
   const program = `import './dist/src/host/testing/index.js'

@@ -24,7 +24,6 @@ const mainThread = new Port<ServedToThread>(parentPort!)
 
 /** Prepares the thread for author code. Call it once, before any is loaded. */
 export function prepareThread(): void {
-  if (process.env[DEV] === '1') collectAtRest()
   // The original would end everything else in the thread.
   process.exit = (code) => {
     throw new Error(
@@ -49,6 +48,7 @@ export function startTaskThread(
 ): TaskThread {
   const { loadLine, isObserved } = new PoolBoard(board)
   const calls = threadCalls(mainThread, expectsCalls)
+  if (process.env[DEV] === '1') events = collectingAfterFirstRun(events)
   const runs = new TaskRuns(
     { node, calls, events, lines: loadLine, note, isObserved, count },
     limits,
@@ -70,6 +70,17 @@ export function startTaskThread(
     })
   }
   return { modules: new TaskModules((file) => mainThread.tell('loads', { file })), runs }
+}
+
+/** A deploy starts threads on every node. Those that get no request end within seconds, so a collection would be wasted. */
+function collectingAfterFirstRun(events: RunEvents): RunEvents {
+  let hasRun = false
+  const over: RunEvents['over'] = (run, isFailed) => {
+    if (!hasRun) collectAtRest()
+    hasRun = true
+    events.over(run, isFailed)
+  }
+  return { ...events, over }
 }
 
 const counts = new TurnCounts()
