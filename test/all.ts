@@ -10,14 +10,15 @@ import { globSync } from 'node:fs'
 import t from 'tap'
 import { whyNoRing } from '../src/net/ring/probe.ts'
 import { runsAlone } from './alone.ts'
+import { fillCores, type Run } from './fill-cores.ts'
 import { inProcesses } from './groups.ts'
 import { AS_MACOS } from './helpers/platform.ts'
 import { temporary } from './helpers/temporary.ts'
 
 /** Twice the cores of the CI machine, because a file waits for a third of its time. */
 const JOBS = 4
-/** Clusters keep the cores busy. With more at a time, members seem dead to each other. */
-const LONG_JOBS = 3
+/** Some long files mostly wait, and others fill a core. With too many of those at a time, members seem dead to each other. */
+const LONG_JOBS = { min: 2, max: 5 }
 const TIERS = ['long', 'planted']
 /** These files run on Node's sockets, too, where io_uring is the default. */
 const ON_BOTH_TRANSPORTS = '.sockets.'
@@ -56,7 +57,8 @@ const files = globSync('test/**/*.test.ts')
   .toSorted((a, b) => rank(a) - rank(b))
 
 if (files.length === 0) t.fail(`no test file has ${parts.join(' or ')} in its path`)
-t.jobs = tier === undefined ? JOBS : LONG_JOBS
+const jobs = tier === undefined ? { min: JOBS, max: JOBS } : LONG_JOBS
+t.jobs = jobs.max
 // Each file has its own time limit.
 t.setTimeout(0)
 // NODE_OPTIONS would bring the hooks, and tap sets it for each child.
@@ -74,25 +76,21 @@ const env = { ARIES_WARM_UP: 'off', ARIES_POISON: '1', ...process.env, ...tempor
 const options = { buffered: true, timeout: (FILE_TIMEOUT_S + 10) * 1_000, at: null, stack: '' }
 const hasRing = !asMacos && process.env['ARIES_SOCKETS'] === undefined && whyNoRing() === undefined
 
-async function run(name: string, own: readonly string[]): Promise<void> {
+/** Tap writes the name into the options, so each run needs its own. */
+function runOf(name: string, own: readonly string[], variables: NodeJS.ProcessEnv = {}): Run {
   const command = [...node, ...(own.length > 1 ? ['test/together.ts'] : []), ...own]
-  const runs = [t.spawn('env', command, { ...options, env }, name)]
-  if (hasRing && name.includes(ON_BOTH_TRANSPORTS)) {
-    const onSockets = { ...options, env: { ...env, ARIES_SOCKETS: 'node' } }
-    runs.push(t.spawn('env', command, onSockets, `${name} on Node's sockets`))
-  }
-  await Promise.all(runs)
+  return () => t.spawn('env', command, { ...options, env: { ...env, ...variables } }, name)
+}
+
+function runsOf(name: string, own: readonly string[]): Run[] {
+  if (!hasRing || !name.includes(ON_BOTH_TRANSPORTS)) return [runOf(name, own)]
+  return [runOf(name, own), runOf(`${name} on Node's sockets`, own, { ARIES_SOCKETS: 'node' })]
 }
 
 const alone = files.filter(runsAlone)
-for (const file of alone) await run(file, [file])
-for (const [name, own] of inProcesses(files.filter((file) => !alone.includes(file)))) {
-  void run(name, own)
-}
-if (tier === 'long' && parts.length === 0) {
-  for (const file of SUPERVISED) {
-    // Tap writes the name into the options, so each file needs its own.
-    const supervised = { ...options, env: { ...env, ARIES_TEST_SUPERVISE: '1' } }
-    void t.spawn('env', [...node, file], supervised, `${file} below a keeper`)
-  }
-}
+for (const run of alone.flatMap((file) => runsOf(file, [file]))) await run()
+const others = inProcesses(files.filter((file) => !alone.includes(file)))
+const supervised = (tier === 'long' && parts.length === 0 ? SUPERVISED : []).map((file) =>
+  runOf(`${file} below a keeper`, [file], { ARIES_TEST_SUPERVISE: '1' }),
+)
+await fillCores([...[...others].flatMap(([name, own]) => runsOf(name, own)), ...supervised], jobs)
