@@ -18,6 +18,8 @@ const TYPE_IMPORT = /^(?:import|export) type (?:[^'\n=]|\n(?=[ }]))* from '[^']+
 const ASSERTION = /\bt\.(equal|same|strictSame|ok|match|rejects)\(/
 /** Since 0.5.0, a test of failure detection asks for this. Before, all clusters of this helper had those times. */
 const PRODUCTION_TIMES = "times: 'production'"
+/** Before 0.8.0, all clusters rebalanced, so only today's form of a test shows that the test is about rebalancing. */
+const REBALANCING = "heuristics: 'rebalancing'"
 const CLUSTER_HELPER = 'test/helpers/cluster.ts'
 
 export interface OldTest {
@@ -30,7 +32,7 @@ export interface OldTest {
    * them, and they differ from it as soon as one of their races is mended.
    */
   readonly isQuick: boolean
-  /** It tests failure detection with the times of production, so nothing may run beside it. */
+  /** It tests failure detection with the times of production, or rebalancing, so nothing may run beside it. */
   readonly runsAlone: boolean
   /** The modules of the release's `src/` that it loads. */
   readonly sources: readonly string[]
@@ -127,13 +129,20 @@ export function chooseTests(releases: readonly Release[]): OldTest[] {
   const names = new Set(releases.flatMap(({ folder }) => filesOf(folder)))
   // The newest release comes first, so the older forms of a test find its name here.
   const impatient = new Set<string>()
+  const rebalancing = new Set(
+    filesOf(ROOT)
+      .filter((file) => textOf(ROOT, file).includes(REBALANCING))
+      .map(stemOf),
+  )
   const tests = releases.flatMap((release) => {
     const { folder, version } = release
     return blackBoxTests(release).flatMap(({ file, used, borrowed }) => {
-      const runsAlone = isSince(release, '0.5.0')
+      const isImpatient = isSince(release, '0.5.0')
         ? used.some((each) => textOf(folder, each).includes(PRODUCTION_TIMES))
         : used.includes(CLUSTER_HELPER) && impatient.has(stemOf(file))
-      if (runsAlone) impatient.add(stemOf(file))
+      if (isImpatient) impatient.add(stemOf(file))
+      const runsAlone =
+        isImpatient || (used.includes(CLUSTER_HELPER) && rebalancing.has(stemOf(file)))
       // With another client, it is another test.
       const usesClient = used.some((each) => each === sourceOf(release, 'aries/client'))
       const print = fingerprint(folder, file) + (usesClient ? version : '')

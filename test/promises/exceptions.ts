@@ -136,8 +136,11 @@ export const DIFFERENCES: readonly Difference[] = [
     where: { '0.1.0 test/cli/dev.test.ts': [49, 60, 120, 123, 126] },
   },
   {
-    why: 'The test expects a new project to name the checkout of the test, and to be that of its own guide. Since 0.7.0, a new project has `deploy.trialMs`.',
-    where: { '0.6.0 test/contract/cli/init.long.test.ts': [51, 136] },
+    why: 'The test expects a new project to name the checkout of the test, and to be that of its own guide. Since 0.7.0, a new project has `deploy.trialMs`, and since 0.8.0 `edition`.',
+    where: {
+      '0.7.0 test/contract/cli/init.long.test.ts': [51, 143],
+      '0.6.0 test/contract/cli/init.long.test.ts': [51, 136],
+    },
   },
 ]
 
