@@ -5,6 +5,7 @@ import t, { type Test } from 'tap'
 import { stringify } from 'yaml'
 import { askAdmin, type ClusterInfo, type NodeStatusInfo } from '../../helpers/admin.ts'
 import { aries, type RunningCommand, startAries } from '../../helpers/aries.ts'
+import { PATIENT_GOSSIP } from '../../helpers/cluster.ts'
 import { CONFIG, configFolder, MAP } from '../../helpers/config-folder.ts'
 import { freePorts } from '../../helpers/ports.ts'
 import { serve } from '../../helpers/servers.ts'
@@ -31,6 +32,7 @@ writeFileSync(
   stringify({
     listeners: [{ http: `${host}:${http}` }],
     routes: [{ path: '/counter/:key', worker: '../workers/counter.ts' }],
+    gossip: PATIENT_GOSSIP,
     front: { shards: 1 },
     host: { spare: false },
   }),
