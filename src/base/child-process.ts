@@ -24,8 +24,8 @@ export const SEMI_SPACE_MB = 16
 export const YOUNG_GENERATION_MB = 3 * SEMI_SPACE_MB
 
 /**
- * For the processes of `aries dev`. Helper threads would cost CPU while all start, and V8 need not collect again after
- * `collectAtRest`. Most other flags make V8 reject the compiled code that Node brings for its own modules, which costs
+ * For the processes of `aries dev`. Helper threads would cost CPU while all start, and `collectAtRest` replaces
+ * the memory reducer. Most other flags make V8 reject the compiled code that Node brings for its own modules, which costs
  * each process and thread about 60 ms. `test/build.test.ts` checks that.
  */
 export const DEV_V8_FLAGS = ['--single-threaded-gc', '--v8-pool-size=1', '--no-memory-reducer']

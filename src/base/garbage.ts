@@ -1,11 +1,16 @@
 import { performance } from 'node:perf_hooks'
-import { setFlagsFromString } from 'node:v8'
+import { getHeapStatistics, setFlagsFromString } from 'node:v8'
 import { measureMemory, runInNewContext } from 'node:vm'
 import { withoutWarnings } from './experimental.ts'
+import { residentBytes } from './resources.ts'
 
 /** A process is at rest when the utilisation of its event loop was low for this long. */
 const REST_MS = 2_000
 const UTILIZATION_MAX = 0.05
+/** Less growth is no peak, and not worth a collection. */
+const PEAK_BYTES_MIN = 48 * 1024 * 1024
+/** A collection of more live objects could block a host until its node takes it for hung. */
+const BLOCKING_BYTES_MAX = 128 * 1024 * 1024
 
 /** A full collection, which blocks the process and returns free memory to the system. */
 export function garbageCollector(): () => void {
@@ -60,18 +65,32 @@ export function droppedBody(bytes: number): void {
   if (bytes >= BODY_BYTES_MIN) setImmediate(dropped, bytes)
 }
 
-/** V8 would keep the 5 to 10 MB that only the start needed, because a process at rest allocates nothing. */
+/**
+ * V8 would keep the 5 to 10 MB that only the start needed, and later the garbage of each peak, because a process at rest
+ * allocates nothing.
+ */
 export function collectAtRest(): void {
+  let keptBytes = Number.NEGATIVE_INFINITY
   let before = performance.eventLoopUtilization()
-  const timer = setInterval(() => {
+  const timer = setInterval(async () => {
     const now = performance.eventLoopUtilization()
     const { utilization } = performance.eventLoopUtilization(now, before)
     before = now
     if (utilization > UTILIZATION_MAX) return
-    clearInterval(timer)
-    garbageCollector()()
+    // The figures of the heap leave out the pages that V8 has freed and keeps.
+    const bytes = residentBytes()
+    keptBytes = Math.min(keptBytes, bytes)
+    if (bytes < keptBytes + PEAK_BYTES_MIN) return
+    // Only the collection that blocks returns memory to the system, so the other one first shows how much is alive.
+    if (usedBytes() > BLOCKING_BYTES_MAX) await collectKeepingCode()
+    if (usedBytes() <= BLOCKING_BYTES_MAX) garbageCollector()()
+    keptBytes = residentBytes()
   }, REST_MS)
   timer.unref()
+}
+
+function usedBytes(): number {
+  return getHeapStatistics().used_heap_size
 }
 
 /** Frees bytes that are no longer read or sent. */

@@ -3,6 +3,7 @@ import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import t from 'tap'
 import { ArraySet } from '../../src/base/array-set.ts'
+import { DEV_V8_FLAGS } from '../../src/base/child-process.ts'
 import { collectAtRest } from '../../src/base/garbage.ts'
 import { until } from '../helpers/until.ts'
 
@@ -69,6 +70,22 @@ t.test('garbage is collected when the process rests', async (t) => {
   while (performance.now() < untilMs) JSON.stringify(process.versions)
   t.ok(ref.deref())
   await until('it is gone', () => ref.deref() === undefined)
+})
+
+t.test('a process of `aries dev` frees the garbage of each peak when it rests', async (t) => {
+  const program = `
+    import { collectAtRest } from '${new URL('../../src/base/garbage.ts', import.meta.url)}'
+    import { until } from '${new URL('../helpers/until.ts', import.meta.url)}'
+    const peak = () => Array.from({ length: 25_000 }, () => new Array(1_024).fill(0)).length
+    const bytesMax = process.memoryUsage.rss() + 100e6
+    collectAtRest()
+    for (let round = 1; round <= 2; round++) {
+      peak()
+      await until('the process is small again', () => process.memoryUsage.rss() < bytesMax)
+      console.log(round)
+    }`
+  const args = [...DEV_V8_FLAGS, '--input-type=module', '--eval', program]
+  t.equal(spawnSync(process.execPath, args, { encoding: 'utf8' }).stdout, '1\n2\n')
 })
 
 t.test('a collection in small steps frees garbage and keeps compiled code, silently', async (t) => {
