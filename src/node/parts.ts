@@ -1,6 +1,6 @@
 import type { WorkerId } from '../base/identity.ts'
 import { rendezvous } from '../base/rendezvous.ts'
-import { warmsUp } from '../base/warm-up.ts'
+import { WARM_UP_MS_MAX, warmsUp } from '../base/warm-up.ts'
 import { hasStandby, longestTurnMs, mayStandBy } from '../config/classes.ts'
 import type { Config } from '../config/schema.ts'
 import { portsOf } from '../config/text/places.ts'
@@ -48,6 +48,12 @@ import { RunningWork } from './running-work/running-work.ts'
 import { SickLeave } from './sick-leave.ts'
 import { Trials } from './trial/trials.ts'
 import { WorkerTracker } from './worker-tracker.ts'
+
+/**
+ * How long a node loads its modules while no work needs it. An empty node is the cheapest, so with too little time most new
+ * work would wait for its modules. A module that hangs delays the start by this time.
+ */
+const UNHURRIED_WARM_UP_MS = 10_000
 
 /** The moves of a sick node mostly wait, so more of them at a time end sooner. */
 const SICK_CONCURRENCY_FACTOR = 4
@@ -108,6 +114,10 @@ export function nodeParts(
     gossip
       .members()
       .some(({ id, state, meta }) => id !== node && state === 'alive' && meta.poolPort > 0)
+  const othersTakeWorkers = (): boolean =>
+    placer.standbyHosts().length > 0 &&
+    [...config().classes.values()].every(({ pin, perNodeMax }) => !pin && perNodeMax === undefined)
+  const mayWarmUp = warmsUp() && !init.isDev
   const failedTurns = new FailedTurns(world.clock)
   const onTurns = (generation: number, tallies: readonly Tally[]): void => {
     failedTurns.add(generation, tallies)
@@ -121,7 +131,11 @@ export function nodeParts(
       config,
       incarnation: () => lease.keptIncarnation,
       tokens,
-      poolWarmsUp: () => warmsUp() && !init.isDev && config().tasks.size > 0 && othersRunTasks(),
+      poolWarmUpMs: () => {
+        if (!mayWarmUp || config().tasks.size === 0 || !othersRunTasks()) return 0
+        return othersTakeWorkers() ? UNHURRIED_WARM_UP_MS : WARM_UP_MS_MAX
+      },
+      hostWarmUpMs: () => (mayWarmUp && othersTakeWorkers() ? UNHURRIED_WARM_UP_MS : 0),
       mayClaim: () =>
         admission.acceptsAll && gate.standingOf(node).grade === 'good' && !trials.dividesNewWorkers,
       isDev: init.isDev,

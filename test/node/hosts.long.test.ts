@@ -20,7 +20,7 @@ delete process.env.NODE_OPTIONS
 /** The processes of a node that is not there; `crashes`: how often one ended that was not to end. */
 async function start(
   t: { teardown: (end: () => Promise<void>) => void },
-  { startsOnDemand = false, down = (): void => undefined, world = realWorld } = {},
+  { startsOnDemand = false, down = (): void => undefined, world = realWorld, warmUpMs = 0 } = {},
 ) {
   const folder = mkdtempSync(join(tmpdir(), 'aries-hosts-'))
   const url = `sqlite:${join(folder, 'aries.db')}`
@@ -32,6 +32,7 @@ async function start(
       memoryMb: 256,
       classes: () => new Map(),
       mayClaim: () => true,
+      warmUpMs: () => warmUpMs,
       keepsSpare: true,
       startsOnDemand,
       setup: (host) => ({ ...setupOf('n1', incarnation), host, store: url, classes: [] }),
@@ -73,7 +74,9 @@ t.test('a node always gets a current and a spare host again', async (t) => {
   const { clock } = realWorld
   const after: Clock['after'] = (ms, run) =>
     clock.after(ms <= RESTART_TIMES.maxMs ? ms / 10 : ms, run)
-  const hosts = await start(t, { world: { ...realWorld, clock: { ...clock, after } } })
+  const world = { ...realWorld, clock: { ...clock, after } }
+  const hosts = await start(t, { world, warmUpMs: LEASE_MS })
+  t.ok(hosts.current?.hasLoaded, 'the first host gets workers when it has loaded their classes')
   const whole = () => until('there is a current host and a spare one', () => isWhole(hosts))
   t.equal(hosts.infos.length, 1, 'no spare before the first worker')
   hosts.workerOpenedOrClosed(hosts.current!, true)

@@ -28,7 +28,7 @@ function poolsOf(
     { images: new CodeImages(() => undefined), log, world: { ...realWorld, clock } },
     {
       mayRest,
-      warmsUp: () => false,
+      warmUpMs: () => 0,
       classes: () => [],
       setup: () => ({
         node: 'n1',

@@ -39,7 +39,9 @@ interface ChildrenInit {
   /** See `Hosts`. */
   readonly mayClaim: () => boolean
   /** See `Pools`. */
-  readonly poolWarmsUp: () => boolean
+  readonly poolWarmUpMs: () => number
+  /** See `Hosts`. */
+  readonly hostWarmUpMs: () => number
   /** Started by `aries dev`. */
   readonly isDev: boolean
 }
@@ -94,7 +96,7 @@ export class Children {
       {
         mayRest: init.isDev,
         readsLater: deps.images.isFirstShared && started.map.nodes[0]?.id !== entry.id,
-        warmsUp: init.poolWarmsUp,
+        warmUpMs: init.poolWarmUpMs,
         classes: () =>
           init.isDev ? Array.from(config().classes, ([name, { file }]) => [name, file]) : [],
         setup: (generation) => ({
@@ -114,6 +116,7 @@ export class Children {
         max,
         classes: () => config().classes,
         mayClaim: init.mayClaim,
+        warmUpMs: init.hostWarmUpMs,
         // A process costs more memory there than its absence costs time.
         keepsSpare: started.host.spare && !init.isDev,
         startsOnDemand: init.isDev,

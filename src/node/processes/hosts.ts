@@ -34,6 +34,8 @@ interface HostsInit {
   readonly classes: () => Config['classes']
   /** Whether a process may claim new workers without asking the control loop. */
   readonly mayClaim: () => boolean
+  /** How long the first process may load its classes before it gets workers. */
+  readonly warmUpMs: () => number
   /** Whether a spare is kept while there may be workers. */
   readonly keepsSpare: boolean
   /** Whether the first process starts only when a worker needs it, and connections wait for it. */
@@ -460,9 +462,10 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
     host.tell('standby-hosts', { hosts: this.#standbyHosts })
   }
 
-  /** A broken module is reported when a request needs it. */
-  protected preload(host: HostProcess): undefined {
-    void host.load().catch(() => undefined)
+  /** A broken module is reported when a request needs it. After a crash, the workers of this node must not wait for all classes. */
+  protected preload(host: HostProcess): Promise<void> | undefined {
+    const loading = host.load().catch(() => undefined)
+    return this.untilLoaded(loading, this.#lastId === 1 ? this.#init.warmUpMs() : 0)
   }
 
   protected onCurrent(host: HostProcess, before: HostProcess | undefined): void {

@@ -1,4 +1,4 @@
-import { WARM_UP_MS_MAX, warmsUp } from '../../base/warm-up.ts'
+import { warmsUp } from '../../base/warm-up.ts'
 import { sleep, type TimerHandle } from '../../base/world.ts'
 import { hasEntries } from '../../host/authors/module-graph.ts'
 import type { PoolSetup, PoolStats } from '../../host/control/child-ipc.ts'
@@ -34,8 +34,8 @@ interface PoolsInit {
   readonly mayRest: boolean
   /** Another node shares the first code image, and should read the code first. */
   readonly readsLater?: boolean
-  /** Whether a new process starts its threads before it gets requests, because other nodes serve meanwhile. */
-  readonly warmsUp: () => boolean
+  /** How long a new process may start its threads before it gets requests. 0: no other node serves meanwhile. */
+  readonly warmUpMs: () => number
 }
 
 /** The pool process of a node. One that may rest also starts once unasked, to keep the code of the tasks (ADR 33). */
@@ -195,7 +195,8 @@ export class Pools extends Supervisor<PoolMethods, PoolProcess> {
 
   /** The code on disk may have changed by the first request. */
   protected preload(pool: PoolProcess): Promise<void> | undefined {
-    const everywhere = this.#init.warmsUp()
+    const limitMs = this.#init.warmUpMs()
+    const everywhere = limitMs > 0
     const loading = pool
       .load({
         classes: this.#init.classes(),
@@ -204,11 +205,7 @@ export class Pools extends Supervisor<PoolMethods, PoolProcess> {
       .then(() => (everywhere ? pool.call('warm-up') : undefined))
       .catch(() => undefined)
       .then(() => this.#restWhenIdle(pool))
-    if (!everywhere) return undefined
-    return new Promise((resolve) => {
-      const limit = this.deps.world.clock.after(WARM_UP_MS_MAX, resolve)
-      void loading.then(() => resolve(limit.cancel()))
-    })
+    return this.untilLoaded(loading, limitMs)
   }
 
   protected onCurrent(): void {

@@ -68,6 +68,15 @@ export abstract class Supervisor<Methods extends ChildMethods, P extends ServerP
   /** Has a process that is about to become current or spare load its modules, and ignores their errors. It waits for a returned promise. */
   protected abstract preload(process: P): Promise<void> | undefined
 
+  /** Waits for `loading`, but not longer than `limitMs`: a module may hang. */
+  protected untilLoaded(loading: Promise<void>, limitMs: number): Promise<void> | undefined {
+    if (limitMs === 0) return undefined
+    return new Promise((resolve) => {
+      const limit = this.deps.world.clock.after(limitMs, resolve)
+      void loading.then(() => resolve(limit.cancel()))
+    })
+  }
+
   /** The process has become the current one. Nobody else knows that yet. */
   protected abstract onCurrent(process: P, before: P | undefined): void
 
