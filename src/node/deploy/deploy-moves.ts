@@ -132,7 +132,7 @@ export class DeployMoves {
   async all(host: HostProcess, stop: Stop, wait?: MoveWait): Promise<number> {
     const { mover } = this.#deps
     let moved = 0
-    let queue = waitingLast(this.old(host.generation))
+    let queue = waitingLast(busyLast(this.old(host.generation)))
     /** Names of the workers that are being moved. */
     const busy = new Set<string>()
     const next = (): OpenEntry | undefined => {
@@ -168,7 +168,7 @@ export class DeployMoves {
   ): Promise<Map<string, string>> {
     const { mover } = this.#deps
     const stayed = new Map<string, string>()
-    const queue = workers.toReversed()
+    const queue = busyLast(workers.toReversed())
     const isOver = (): boolean => stop.why !== undefined || (endsAtFailure && stayed.size > 0)
     const concurrency = isUrgent ? URGENT_CONCURRENCY : this.#concurrencyOf(workers)
     await workWithWaits(
@@ -352,4 +352,12 @@ function hasToWait({ id, host }: OpenEntry): boolean {
 /** A queue is taken from its end, so the waits for long turns begin first. */
 function waitingLast(workers: readonly OpenEntry[]): OpenEntry[] {
   return [...workers.filter((worker) => !hasToWait(worker)), ...workers.filter(hasToWait)]
+}
+
+/** The clients of workers in use must not meet bad code for as long as the idle workers take to move. */
+function busyLast(workers: readonly OpenEntry[]): OpenEntry[] {
+  const { idle = [], busy = [] } = Object.groupBy(workers, ({ id, host }) =>
+    host.workers.isBusy(formatWorkerId(id)) ? 'busy' : 'idle',
+  )
+  return [...idle, ...busy]
 }
