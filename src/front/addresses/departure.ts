@@ -57,6 +57,8 @@ export class Departure {
   readonly #parking: Promise<void>[] = []
   /** Connections that were reset in place of being parked. */
   readonly #failed: Tracked[] = []
+  /** The paths at which a stream has taken longer than a move waits in all. */
+  readonly #longPaths = new Set<string>()
 
   /** `queueBytesMax`: see `Room`. */
   constructor(deps: DepartureDeps, address: string, queueBytesMax: number | undefined) {
@@ -90,6 +92,8 @@ export class Departure {
       running = running.filter(([, exchange]) => isAwaited(exchange))
       return running.length === 0
     })
+    for (const [, { isStream, ageMs, head }] of running)
+      if (isStream && ageMs > timeoutMs + slowMs) this.#longPaths.add(head.path)
     let owing = this.#owing()
     await poll(startMs + timeoutMs - performance.now(), () => {
       const now = new Set(owing.length > 0 ? this.#owing() : [])
@@ -127,9 +131,13 @@ export class Departure {
     }
     if (overtimeMs > 0) await poll(overtimeMs, () => isSettledNow() || this.#running().length === 0)
     waiting = this.#open()
-    await poll(timeoutMs - overtimeMs, () => {
+    let neededMs = 0
+    await poll(timeoutMs - overtimeMs, (ms) => {
       this.endStreams()
-      return isSettledNow()
+      if (isSettledNow()) return true
+      // Few of the long streams would end in time, and all other clients would wait for them.
+      if (!waiting.every((tracked) => this.#hasOnlyLongStreams(tracked))) neededMs = ms
+      return ms - neededMs >= LAST_RESPONSE_MS
     })
   }
 
@@ -197,6 +205,12 @@ export class Departure {
         .filter(isAwaited)
         .map((each): [Tracked, Exchange] => [tracked, each]),
     )
+  }
+
+  #hasOnlyLongStreams(tracked: Tracked): boolean {
+    const running = httpOf(tracked)?.exchanges.filter(isAwaited) ?? []
+    const isLong = (each: Exchange): boolean => each.isStream && this.#longPaths.has(each.head.path)
+    return running.length > 0 && running.every(isLong)
   }
 
   /** The files of finished responses whose rest the kernel still has, and that cannot move with it. */
