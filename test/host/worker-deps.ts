@@ -18,8 +18,9 @@ export function workerDeps(
   workerClass: Deps['workerClass'],
   clock: Clock,
   commit: Store['commit'],
+  restartMs = 0,
 ): Deps {
-  const store = { commit, owner: async () => undefined, load: async () => undefined }
+  const store = { commit, restartMs, owner: async () => undefined, load: async () => undefined }
   return {
     workerClass,
     openDatabase,

@@ -165,6 +165,8 @@ export class OpenWorker {
     this.config = init.config
     this.mailbox = new Mailbox(init.config.queueMax, {
       storeError: (changes) => this.commits.storeError(changes),
+      isAtRisk: () => this.commits.isAtRisk,
+      awaitsCommit: () => this.commits.size > 0,
       isStale: () => this.commits.isStale,
       // The changes of an event cannot be undone.
       mayRead: ({ isRead }) =>
@@ -543,7 +545,7 @@ export class OpenWorker {
     if (this.dropped) return
     const { committer } = this.#deps
     // The next outage has begun.
-    if (committer.outage !== undefined) committer.whenBack.add(this.#onStoreBack)
+    if (committer.isSilent) committer.whenBack.add(this.#onStoreBack)
     this.putBack([])
   }
 

@@ -11,7 +11,7 @@ import { CommitQueue } from './commit-queue.ts'
 import { OutageMemory } from './outage-memory.ts'
 import { ReadLease } from './read-lease.ts'
 
-/** Without an answer for this long, the store counts as lost: writes are refused instead of queued. */
+/** Without an answer for this long, alarms and messages wait. Writes are refused, unless the store may be restarting. */
 const ANSWER_TIMEOUT_MS = 2_000
 /** Interval between checks whether the store has answered, or a lost one is back. */
 const PROBE_MS = 250
@@ -73,7 +73,7 @@ export class Committer {
   backlogBytes = 0
   readonly outageMemory = new OutageMemory()
   readonly meter: CommitMeter
-  /** Each is called once, when the outage is over. */
+  /** Each is called once, when `isSilent` is over. */
   readonly whenBack = new Set<() => void>()
   /** Resolves when the lost store answers again. */
   #back: Promise<void> | undefined
@@ -108,10 +108,15 @@ export class Committer {
     return `the store has not answered for ${Math.round(this.#clock.nowMs() - sentMs)} ms`
   }
 
+  /** Whether the store is in an outage, or in a failover that may turn out to be an outage. */
+  get isSilent(): boolean {
+    const silentMs = Math.max(this.#small.silentMs, this.#large.silentMs)
+    return this.isStoreLost || silentMs > ANSWER_TIMEOUT_MS
+  }
+
   /** Whether records pile up: in an outage, in a failover, or behind a large transaction that is stuck while small ones get answers. */
   get isStalled(): boolean {
-    const waitedMs = Math.max(this.#small.silentMs, this.#large.lateMs)
-    return this.outage !== undefined || waitedMs > ANSWER_TIMEOUT_MS
+    return this.isSilent || this.#large.lateMs > ANSWER_TIMEOUT_MS
   }
 
   /** Whether the last commit failed and the store has not answered since. */
@@ -247,7 +252,7 @@ export class Committer {
   }
 
   #tellIfBack(): void {
-    if (this.whenBack.size === 0 || this.outage !== undefined) return
+    if (this.whenBack.size === 0 || this.isSilent) return
     for (const callback of this.whenBack) setImmediate(callback)
     this.whenBack.clear()
   }

@@ -82,6 +82,10 @@ export type DeferredMail = Mail & { arrivedMs: number }
 interface StoreAccess {
   /** Why the store cannot take a turn now. Undefined: it can. */
   storeError(changes: boolean): AriesError | undefined
+  /** The store is silent, or away. */
+  isAtRisk(): boolean
+  /** Earlier turns are not committed yet. */
+  awaitsCommit(): boolean
   /** Whether the mail gets its result without the store, if it changes nothing. */
   mayRead(mail: Mail): boolean
   /** The state in memory has withdrawn changes, so nothing may run. */
@@ -116,26 +120,32 @@ export class Mailbox {
    * The next mail that may run, which stays in the queue. `isFrozen`: the worker is frozen.
    *
    * This is the rule for an outage. A turn that the store cannot take is undone, but not what its handler has done
-   * elsewhere. So mail that needs the store does not begin.
+   * elsewhere. So mail that needs the store does not begin. While a silent store may only be failing over, requests
+   * still begin, because they would fail otherwise.
    */
   next(isFrozen: boolean): Mail | undefined {
     const store = this.#store
     for (;;) {
       const mail = this.#peek(isFrozen)
       if (!mail && this.#held.length === 0) return undefined
-      const error = store.storeError(true)
-      if (!error) {
+      if (!store.isAtRisk()) {
         if (store.isStale()) return undefined
         if (this.#held.length === 0) return mail
         this.release()
         continue
       }
       if (!mail) return undefined
-      const mayRun = mail.inOutage === 'runs' || (mail.mayOnlyRead === true && store.mayRead(mail))
+      const error = store.storeError(true)
+      if (!error && store.isStale()) return undefined
+      const mayRead = mail.mayOnlyRead === true && store.mayRead(mail)
+      const mayRun = error
+        ? mail.inOutage === 'runs' || mayRead
+        : mail.inOutage !== 'waits' || (mayRead && !store.awaitsCommit())
       if (mayRun && !store.isStale()) return mail
       this.take(mail)
       if (mail.abandoned) continue
-      if (mail.inOutage === 'refused') mail.fail(mail.isRead ? store.storeError(false)! : error)
+      if (error && mail.inOutage === 'refused')
+        mail.fail(mail.isRead ? store.storeError(false)! : error)
       else {
         this.#held.push(mail)
         store.count(bytesOf([mail]))

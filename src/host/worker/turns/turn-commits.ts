@@ -202,6 +202,11 @@ export class TurnCommits implements CommitOwner, Holder {
     return this.#maySendEarly(true) ? undefined : this.writeError()
   }
 
+  /** Whether a turn that begins now may well be undone; see `Mailbox.next`. Always true with a `storeError` for changes. */
+  get isAtRisk(): boolean {
+    return this.#deps.committer.isSilent && !this.#maySendEarly(true)
+  }
+
   writeError(): AriesError {
     const why = this.#deps.committer.outage ?? 'the store does not answer'
     return new AriesError('ARIES_E_STORE', `${this.#name} cannot be changed now: ${why}`)
