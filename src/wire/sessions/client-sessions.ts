@@ -213,8 +213,14 @@ export class ClientSessions {
         (each) => each.client?.receivesCloseCodes === true,
       )
       const leftMs = untilMs - performance.now()
-      const share = leftMs <= 0 ? open.length : Math.ceil((open.length * DISMISS_TICK_MS) / leftMs)
-      for (const session of open.slice(0, share)) this.#end(session, 1012, 'the front is replaced')
+      const share = leftMs <= 0 ? open.length : (open.length * DISMISS_TICK_MS) / leftMs
+      // A client would miss the reply to a message that is under way. So it goes only when the even spread needs that.
+      const { idle = [], busy = [] } = Object.groupBy(open, (each) =>
+        each.hasUnacked ? 'busy' : 'idle',
+      )
+      const count = idle.length >= share ? Math.ceil(share) : Math.floor(share)
+      for (const session of [...idle, ...busy].slice(0, count))
+        this.#end(session, 1012, 'the front is replaced')
       if (leftMs <= 0) return
       await new Promise((resolve) => setTimeout(resolve, DISMISS_TICK_MS))
     }
