@@ -34,6 +34,8 @@ const STRETCH_MS = 12_000
 const STRETCHES_MAX = 5
 /** An event begins at a drawn moment within this time. */
 const PAUSE_MS_MAX = 3_000
+/** A front tries a failback that it has put off at least every five minutes. */
+const FAILBACK_SECONDS_MAX = 330
 const NEEDS =
   'Needs root and `apt-get install nftables pg-auto-failover-cli postgresql-15-auto-failover`.'
 
@@ -80,8 +82,23 @@ async function awaitHealing(clients: Clients): Promise<Harms | undefined> {
   }
 }
 
+/** No failback happens during long answers, so later events would hit a front with all clients or with none. */
+async function shareAddresses(cluster: Cluster, clients: Clients): Promise<void> {
+  if (await cluster.areAddressesShared()) return
+  const awaitFailback = async (): Promise<void> => {
+    for (let seconds = 0; !(await cluster.areAddressesShared()); seconds++) {
+      if (seconds === FAILBACK_SECONDS_MAX) throw new Error('one front keeps both virtual IPs')
+      await sleep(1_000)
+    }
+  }
+  cluster.note('FAILBACK, whose harm does not count')
+  await clients.pauseLongAnswers(awaitFailback())
+  await awaitHealing(clients)
+}
+
 /** The harm includes that of the repair. */
 async function play(turn: Turn, cluster: Cluster, clients: Clients, random: Random) {
+  await shareAddresses(cluster, clients)
   const harms = clients.count()
   await sleep(random.next() * PAUSE_MS_MAX)
   cluster.note(`BEGINS ${titleOf(turn)}`)

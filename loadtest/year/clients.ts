@@ -63,6 +63,11 @@ export class Clients {
       )
   }
 
+  /** See `Program.pause`. */
+  async pauseLongAnswers(during: Promise<unknown>): Promise<void> {
+    await Promise.all([during, ...this.#running.map(({ program }) => program.pause?.(during))])
+  }
+
   /** Ends the load, and resolves with the writes that are lost or doubled. */
   async audit(): Promise<string[]> {
     await Promise.all(this.#running.map(({ loop }) => loop.stop()))

@@ -7,7 +7,7 @@ import { appendFileSync, mkdirSync, readFileSync, rmSync, writeFileSync } from '
 import { join } from 'node:path'
 import { translateClients } from '../../test/addresses/network.ts'
 import { nodeBeside } from '../../test/addresses/rig.ts'
-import { aries, cleanEnv, MAIN, type Outcome } from '../../test/helpers/aries.ts'
+import { cleanEnv, MAIN, type Outcome, startAries } from '../../test/helpers/aries.ts'
 import { Machines } from '../../test/helpers/machines.ts'
 import { pair } from '../../test/helpers/tls.ts'
 import { until } from '../../test/helpers/until.ts'
@@ -18,6 +18,8 @@ import { Unit } from './unit.ts'
 
 const KEY = 'the key of the cluster that has a year of trouble'
 const PATIENCE_MS = 180_000
+/** The longest command, `aries restart`, takes a quarter of this. */
+const COMMAND_TIMEOUT_MS = 600_000
 /** A machine has the name of the front that it has, or would have. */
 const MACHINES = ['f1', 'f2', 'f3']
 export const GUEST = 'f4'
@@ -134,11 +136,25 @@ export class Cluster {
     await this.machineOf('standby')
   }
 
+  /** Whether each front has a virtual IP. */
+  async areAddressesShared(): Promise<boolean> {
+    const hasAddress = async (id: string): Promise<boolean> => {
+      const listed = await this.store.run(id, 'nobody', 'ip', '-brief', 'address')
+      return ADDRESSES.some((address) => listed.includes(` ${address}/`))
+    }
+    return (await Promise.all(WITH_FRONT.map(hasAddress))).every(Boolean)
+  }
+
   /** Runs `aries` in the project, as on the operator's computer. */
   async aries(...args: string[]): Promise<Outcome> {
-    const outcome = await aries(args, { cwd: this.project.folder, env: { ARIES_CLUSTER_KEY: KEY } })
+    const command = startAries(args, { cwd: this.project.folder, env: { ARIES_CLUSTER_KEY: KEY } })
+    const deadline = AbortSignal.timeout(COMMAND_TIMEOUT_MS)
+    deadline.onabort = () => command.kill('SIGKILL')
+    const outcome = await command.ended
     const output = args.includes('--json') ? '' : outcome.stdout
     this.note(`aries ${args.join(' ')} exits with ${outcome.code}\n${outcome.stderr}${output}`)
+    if (deadline.aborted)
+      throw new Error(`aries ${args.join(' ')} has not ended after ${COMMAND_TIMEOUT_MS} ms`)
     return outcome
   }
 

@@ -12,9 +12,10 @@ import { ADDRESSES, PORTS } from './project.ts'
 import { expectRight, type Program, paddingOf, TLS } from './requests.ts'
 
 const CLIENTS = 8
-const ROOMS = 4
 const RECONNECT_MS = 250
 const CONNECT_TIMEOUT_MS = 5 * LATE_MS
+const CLOSED = Symbol('the connection has ended')
+const SILENT = Symbol('no reply has come')
 
 interface Connection {
   send(message: string): void
@@ -48,21 +49,33 @@ class Talker {
     this.#connect()
   }
 
-  async ask(n: number): Promise<string> {
+  /** Also waits until `other` has heard the reply. A client without a connection misses broadcasts, so it is excused. */
+  async ask(n: number, other?: Talker): Promise<string> {
     const patience = AbortSignal.any([AbortSignal.timeout(PATIENCE_MS), this.#stopped.signal])
     while (!this.#open) await once(this.#events, 'open', { signal: patience })
-    const [connection, { signal }] = [this.#connection, this.#open]
-    connection.send(`${n} ${paddingOf(n)}`)
+    this.#connection.send(`${n} ${paddingOf(n)}`)
+    const [connection, overheard] = [this.#connection, other ? other.#hear(n, patience) : undefined]
+    const answer = await this.#hear(n, patience)
+    if (answer === CLOSED) throw new Error('the connection has ended before the reply')
+    if (answer === SILENT) {
+      // As after missing heartbeats.
+      connection.end()
+      throw new Error('no reply comes')
+    }
+    if ((await overheard) === SILENT) throw new Error('the other client does not get the message')
+    return answer
+  }
+
+  async #hear(n: number, patience: AbortSignal): Promise<string | typeof CLOSED | typeof SILENT> {
+    if (!this.#open) return CLOSED
+    const { signal } = this.#open
     try {
       const [answer] = await once(this.#events, `${n}`, {
         signal: AbortSignal.any([patience, signal]),
       })
       return answer as string
     } catch {
-      if (signal.aborted) throw new Error('the connection has ended before the reply')
-      // As after missing heartbeats.
-      connection.end()
-      throw new Error('no reply comes')
+      return signal.aborted ? CLOSED : SILENT
     }
   }
 
@@ -99,10 +112,13 @@ class Talker {
 
 const addressOf = (client: number): string => ADDRESSES[client % ADDRESSES.length]!
 
-function talking(meter: Meter, dialOf: (client: number) => Dial): Program {
+/** `arePairs`: clients 0 and 1 hear each other's replies, and so on. */
+export function talking(meter: Meter, dialOf: (client: number) => Dial, arePairs = false): Program {
   const talkers = Array.from({ length: CLIENTS }, (_, i) => new Talker(dialOf(i), meter))
+  const ask = (n: number): Promise<string> =>
+    talkers[n % CLIENTS]!.ask(n, arePairs ? talkers[(n % CLIENTS) ^ 1] : undefined)
   return {
-    work: (n) => meter.measure([0], async () => expectRight(await talkers[n % CLIENTS]!.ask(n))),
+    work: (n) => meter.measure([0], async () => expectRight(await ask(n))),
     audit: async () =>
       talkers.flatMap(({ doubled }) => doubled.map((n) => `message ${n} is doubled`)),
     stop: () => talkers.map((talker) => talker.stop()),
@@ -111,14 +127,15 @@ function talking(meter: Meter, dialOf: (client: number) => Dial): Program {
 
 /** The two clients of a room use different virtual IPs. */
 export function rooms(meter: Meter): Program {
-  return talking(meter, (client) => (listener) => {
-    const room = Math.floor((client * ROOMS) / CLIENTS)
+  const dialOf: (client: number) => Dial = (client) => (listener) => {
+    const room = Math.floor(client / 2)
     const socket = new WebSocket(`wss://${addressOf(client)}/room/${room}`, TLS as ClientOptions)
     socket.on('error', () => {}).on('open', () => listener.open())
     socket.on('message', (data: Buffer) => listener.message(data.toString()))
     socket.on('close', (code, reason) => listener.close(`${code} ${reason.toString()}`))
     return { send: (message) => socket.send(message), end: () => socket.terminate() }
-  })
+  }
+  return talking(meter, dialOf, true)
 }
 
 export function tcp(meter: Meter): Program {

@@ -35,6 +35,7 @@ const UNIT = shipped('aries-postgres.service').replaceAll('\\\n', ' ')
 const FAILOVER_SQL = /^Environment="(FAILOVER_SQL=.*)"$/m.exec(UNIT)![1]!
 const BEFORE_STOP = /^ExecStop=-\/bin\/sh -c '(.*)'$/m.exec(UNIT)![1]!.replaceAll('$$', '$')
 export const FIRST = { monitor: 'f3', primary: 'f1', standby: 'f2' }
+const COMMAND_TIMEOUT_MS = 600_000
 const PATH = '/usr/bin:/bin'
 export const PASSWORDS = { FAILOVER_PASSWORD: 'ofTheServers', STORE_PASSWORD: 'ofAries' }
 const STATES = { primary: 'primary', standby: 'secondary' }
@@ -91,7 +92,8 @@ export class ManagedStore {
     const become = ['setpriv', '--reuid', user, '--regid', 'nogroup', '--clear-groups']
     const env = user === 'postgres' ? this.#envOf(id) : { PATH }
     const args = [...enter, ...become, ...command]
-    return (await promisify(execFile)('nsenter', args, { env })).stdout.trim()
+    const options = { env, timeout: COMMAND_TIMEOUT_MS }
+    return (await promisify(execFile)('nsenter', args, options)).stdout.trim()
   }
 
   /** Leaves a machine that has crashed with an empty disk. */

@@ -21,6 +21,8 @@ export interface Program {
   work(n: number): Promise<void>
   /** Resolves with the acknowledged writes that are lost, and the writes that are doubled. */
   audit?(): Promise<string[]>
+  /** Ends its long answers until `during` has resolved. They count as failed. */
+  pause?(during: Promise<unknown>): Promise<void>
   stop(): unknown
 }
 
@@ -140,10 +142,14 @@ export function reminders(meter: Meter, upstream: EventEmitter): Program {
   const writer = new Writer()
   const remind = async (n: number): Promise<void> => {
     const signal = AbortSignal.timeout(PATIENCE_MS)
+    let awaited = 'response'
     const reminded = once(upstream, `/reminded/${n}`, { signal }).catch(() => {
-      throw new Error(`the alarm of /reminders/${n % OBJECTS} does not come`)
+      throw new Error(`the ${awaited} of /reminders/${n % OBJECTS} does not come`)
     })
-    await Promise.all([writer.write(`/reminders/${n % OBJECTS}`, n), reminded])
+    const written = writer.write(`/reminders/${n % OBJECTS}`, n).then(() => {
+      awaited = 'alarm'
+    })
+    await Promise.all([written, reminded])
   }
   const work = (n: number) => meter.measure([ALARM_MS], () => remind(n))
   return { work, audit: writer.audit, stop: writer.http.stop }
@@ -151,11 +157,12 @@ export function reminders(meter: Meter, upstream: EventEmitter): Program {
 
 /** Each answer has a token for each second. */
 export function streams(meter: Meter): Program {
-  const http = new Http()
+  let http = new Http()
+  let isPaused = false
   const dueMs = Array.from({ length: TOKENS }, (_, token) => token * 1_000)
-  const read = async (arrived: () => void): Promise<void> => {
+  const read = async (ageMs: number, arrived: () => void): Promise<void> => {
     let [count, rest] = [0, '']
-    const path = `/tokens?count=${TOKENS}&beganMs=${Date.now()}`
+    const path = `/tokens?count=${TOKENS}&beganMs=${Date.now() - ageMs}`
     for await (const part of await http.open(path, '')) {
       const events = `${rest}${part}`.split('\n\n')
       rest = events.pop()!
@@ -167,5 +174,17 @@ export function streams(meter: Meter): Program {
     }
     if (count < TOKENS) throw new Error(`the answer ends after ${count} tokens`)
   }
-  return { work: () => meter.measure(dueMs, read), stop: http.stop }
+  const begin = async (ageMs: number): Promise<void> => {
+    const leftMs = dueMs.map((ms) => Math.max(0, ms - ageMs))
+    if (!isPaused) await meter.measure(leftMs, (arrived) => read(ageMs, arrived))
+  }
+  const pause = async (during: Promise<unknown>): Promise<void> => {
+    isPaused = true
+    await Promise.all([http.stop(), during])
+    http = new Http()
+    isPaused = false
+    // The next event meets answers of all ages, without a wait of 40 s.
+    for (const ageMs of dueMs) void begin(ageMs)
+  }
+  return { work: () => begin(0), pause, stop: () => http.stop() }
 }

@@ -1,4 +1,5 @@
 import t from 'tap'
+import { talking } from '../../loadtest/year/connections.ts'
 import { Meter } from '../../loadtest/year/meter.ts'
 import { type Play, plannedFailuresOf, tableOf } from '../../loadtest/year/year.ts'
 import { until } from '../helpers/until.ts'
@@ -45,4 +46,18 @@ t.test('a late part counts at once, and work that fails counts whole, but only o
   answer.reject(new Error('cut'))
   await measured
   t.strictSame([meter.harm, meter.isWaiting], [harm(0.5, 1), false])
+})
+
+t.test('a message that only its sender gets is harm in a room', async (t) => {
+  const meter = new Meter(1, () => {})
+  const echoes: Parameters<typeof talking>[1] = () => (listener) => {
+    listener.open()
+    return { send: (text) => queueMicrotask(() => listener.message(`${text} right`)), end() {} }
+  }
+  const rooms = talking(meter, echoes, true)
+  const work = rooms.work(1)
+  await new Promise(setImmediate)
+  rooms.stop()
+  await work
+  t.strictSame(meter.harm, harm(1, 1))
 })
