@@ -293,3 +293,23 @@ t.test('requests that get no response do not keep a known queue closed', async (
   t.same(decisions, [true])
   t.ok(clock.nowMs() < 4_000)
 })
+
+t.test('an open limit doubles while a few quick responses pass many slow requests', async (t) => {
+  const gates = taught()
+  const clock = gates.clock as VirtualClock
+  const { gate } = gates.gateOf(GATE)
+  const enter = (wasSent: boolean): GateEntry =>
+    gate.enter({ priority: 'normal', client: '', kinds: ['/*'], onDecided() {} }, wasSent)
+  enter(true)
+  clock.runUntil(100)
+  const sent = Array.from({ length: 10 }, () => enter(true))
+  enter(false)
+  // One response ends the silence, but not the round trip.
+  clock.runUntil(300)
+  gate.answered(sent[0]!, 200)
+  for (let i = 0; i < 30; i++) enter(false)
+  t.equal(gate.model.inFlight.all.size, 10)
+  clock.runUntil(700)
+  const { size } = gate.model.inFlight.all
+  t.ok(size >= 20, `${size} are in flight`)
+})

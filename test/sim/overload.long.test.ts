@@ -57,3 +57,9 @@ for (const name of CASE_NAMES) {
 t.test('requests whose clients have left do not keep idle servers closed', async (t) => {
   t.doesNotThrow(() => distributionsOf('surge in waves', 5_200_020, 1))
 })
+
+t.test('a new gate opens in time although most of its first requests are slow', async (t) => {
+  const name = 'surge at one server beside slow paths at both servers'
+  for (const seed of [2_055, 9_910_053, 189_821_822])
+    t.doesNotThrow(() => distributionsOf(name, seed, 1))
+})

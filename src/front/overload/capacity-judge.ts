@@ -349,12 +349,16 @@ export class CapacityJudge {
       nowMs - fromMs > Math.max(this.#targetMs / 2, latencies * ms)
     const isSilent = lasts(Math.max(this.#heardMs, sinceMs), 1)
     const isRoundOver = responses >= ROUND_PART * size || lasts(sinceMs, 2)
+    // A few quick responses that overtake slow requests hide their silence. The limit would then take two long rounds to double.
+    const isOvertaken =
+      (this.#inFlight.oldest?.sinceMs ?? nowMs) < Math.min(sinceMs, this.#heardSentMs)
+    const isOverdue = isHolding && isOvertaken && lasts(sinceMs, 2)
     const mayHaveQueue =
       (showsQueue && ms > goalMs && !this.hasGap) || (isHolding && this.#isBlocked(nowMs))
     if (mayHaveQueue && size >= COMPARED_MIN && this.#isSuspect(nowMs))
       this.#beginTrial(nowMs, false)
     else if (nowMs - this.#calmMs > STEADY_TARGETS * this.#targetMs) this.#rebase()
-    else if (isSilent) this.#beginRound(2 * size, nowMs)
+    else if (isSilent || isOverdue) this.#beginRound(2 * size, nowMs)
     else if (isHolding && isRoundOver)
       this.#beginRound(Math.max(size, 2 * Math.min(size, inFlight)), nowMs)
     else if (!isHolding && !lasts(this.#heardMs, 0))
