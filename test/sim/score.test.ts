@@ -90,6 +90,12 @@ t.test('a seed on which the release throws is named and left out', async (t) => 
   t.ok(passes)
 })
 
+t.test('many seeds on which the release throws fail only a checkout that does, too', async (t) => {
+  const faulty = throwsOn((seed) => seed <= 20)
+  t.match(await scored(faulty, good), { passes: true, text: /^left out/, rows: [{ seeds: 10 }] })
+  t.match(await scored(faulty, faulty), { passes: false, text: /^not compared/ })
+})
+
 t.test('a situation that the release cannot run passes only with an excuse', async (t) => {
   const broken = throwsOn(() => true)
   t.match(await scored(broken, good), { passes: false, text: /^not compared: overload: surge/ })

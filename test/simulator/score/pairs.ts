@@ -2,7 +2,7 @@
 import type { Side } from './side.ts'
 import { type Listed, type Scores, titleOf } from './situation.ts'
 
-/** A situation that loses more of its seeds is not compared, because those that are left may be the easy ones. */
+/** If the checkout fails on more of the seeds, the situation is not compared, because those that are left may be the easy ones. */
 const LOST_SHARE_MAX = 0.1
 
 export interface Pair<T> {
@@ -15,7 +15,7 @@ export type Lane = Pair<Pick<Side, 'run'>>
 
 /** Something that has no score. */
 export interface Gap {
-  /** `fails`: only the checkout does. `left out`: a few seeds on which the release fails. */
+  /** `fails`: only the checkout does. `left out`: some seeds on which the release fails. */
   readonly kind: 'fails' | 'not compared' | 'left out'
   /** That of a situation, or the name of an area. */
   readonly title: string
@@ -48,15 +48,18 @@ export async function runPairs(
         const release = await attempt(lane.release, situation, seed)
         const result = { release, checkout: await attempt(lane.checkout, situation, seed) }
         results.set(seed, result)
-        if (!isWhole(result)) lost++
+        if (result.checkout instanceof Error) lost++
         onProgress(done + results.size, all, situation)
       }
     }
     await Promise.all(lanes.map(work))
     done += seeds.length
     const sorted = [...results].sort(([a], [b]) => a - b)
-    gaps.push(...gapsOf(titleOf(situation), sorted, isLost()))
-    if (!isLost()) pairs.set(situation, sorted.map(([, result]) => result).filter(isWhole))
+    const whole = sorted.map(([, result]) => result).filter(isWhole)
+    // A fault of the release is not held against the checkout. If no seed runs, though, the simulator does not fit the release.
+    const isCompared = !isLost() && whole.length > 0
+    gaps.push(...gapsOf(titleOf(situation), sorted, !isCompared))
+    if (isCompared) pairs.set(situation, whole)
   }
   return { pairs, gaps }
 }

@@ -5,6 +5,8 @@ import type { Question, Reply } from './thread.ts'
 
 /** A seed takes a few seconds at most, so only one that never ends reaches this. */
 const TIMEOUT_MS = 120_000
+/** The time is counted in so many steps, so that a run that was suspended, as by Ctrl-Z, loses only one of them. */
+const TIMEOUT_STEPS = 100
 
 /** Runs the situations of one tree in a thread, one at a time. A thread that hangs or ends is replaced. */
 export class Side {
@@ -41,14 +43,17 @@ export class Side {
     })
     this.#thread.postMessage(question)
     const waiting = new AbortController()
-    const timer = setTimeout(() => waiting.abort(), this.#timeoutMs)
+    let steps = 0
+    const timer = setInterval(() => {
+      if (++steps === TIMEOUT_STEPS) waiting.abort()
+    }, this.#timeoutMs / TIMEOUT_STEPS)
     const [reply] = (await once(this.#thread, 'message', { signal: waiting.signal })
       .catch(async (error: unknown) => {
         const hangs = waiting.signal.aborted
         await this.close()
         throw hangs ? new Error(`it has not ended within ${this.#timeoutMs} ms`) : error
       })
-      .finally(() => clearTimeout(timer))) as [Reply]
+      .finally(() => clearInterval(timer))) as [Reply]
     if ('error' in reply) throw new Error(reply.error)
     return reply.value
   }
