@@ -1,5 +1,6 @@
 /** A front's part in finding out that it is sick: see docs/internals/sick-members.md. */
 import { availableParallelism } from 'node:os'
+import { Cgroup } from '../base/cgroup.ts'
 import type { Patient, SickWatch } from '../member/sick-watch.ts'
 import type { Condition } from '../sickness/checkup.ts'
 import { USABLE_SHARE } from '../sickness/room.ts'
@@ -14,6 +15,7 @@ interface SickFrontDeps {
 
 export class SickFront implements Patient {
   readonly #deps: SickFrontDeps
+  readonly #quotaCores = new Cgroup().cpu?.cores
   #cpuUsage = process.cpuUsage()
   #measuredMs = performance.now()
 
@@ -31,6 +33,7 @@ export class SickFront implements Patient {
       mustStay: addresses ? undefined : 'it shares no virtual IP',
       isDrained: addresses?.isDrained === true,
       movable: addresses?.movableCount ?? 0,
+      coresMax: this.#quotaCores,
       work: { cores, bytes: 0 },
       spare: { cores: Math.max(0, Math.round(100 * (usable - cores)) / 100), bytes: 0 },
     }

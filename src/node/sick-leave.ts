@@ -105,8 +105,9 @@ export class SickLeave implements Patient {
     const isBlocked = hosts.serving.some(({ blocker }) => blocker !== undefined)
     const isFull = (used: number, of: number): boolean =>
       used >= COMPUTING_CORES_MIN && used >= FULL_CORES_SHARE * of
+    const coresMax = (own?.cpuCapacity ?? 0) / speed
     const isBusy =
-      isFull(usedCores, (own?.cpuCapacity ?? 0) / speed) ||
+      isFull(usedCores, coresMax) ||
       isFull(pools.stats.cpu, this.#init.config().pool.threads ?? Number.POSITIVE_INFINITY)
     if (isBlocked || isBusy || this.#init.isChangingCode()) this.excuse()
     const spareCores = own
@@ -121,6 +122,7 @@ export class SickLeave implements Patient {
       isDrained: admission.draining,
       lacksStore: storeHealth.state === 'away',
       usedCores,
+      coresMax,
       doubt: this.#init.memoryDoubt?.(),
       movable: this.#movable(),
       work: {

@@ -15,7 +15,7 @@ import { addressed } from './receivers.ts'
 import type { Report, Room } from './report.ts'
 import { isAway, isNeeded, type Other, obstacleOf } from './room.ts'
 import { COMMITS, type Outcome } from './sampler.ts'
-import { Lateness, LateOthers, STARVED_WORDS } from './starvation.ts'
+import { isComputing, Lateness, LateOthers, STARVED_WORDS } from './starvation.ts'
 import { type Evidence, ROUND_MS, Verdict } from './verdict.ts'
 import { evidenceOfNode, NodeWork, OwnWork, slownessOfNode, vote } from './witnesses.ts'
 
@@ -46,6 +46,8 @@ export interface Condition {
   readonly work: Room
   /** The cores that all its processes use, if that is more than its work does. */
   readonly usedCores?: number
+  /** The cores that its quota or its machine allows. Undefined: at least one. */
+  readonly coresMax?: number | undefined
   readonly spare: Room
 }
 
@@ -131,7 +133,7 @@ export class Checkup {
   round(others: readonly Other[], given: Condition, nowMs: number): Effects {
     this.#round++
     this.#lateness.round(
-      given.usedCores ?? given.work.cores,
+      isComputing(given.usedCores ?? given.work.cores, given.coresMax),
       given.movable > 0 || !this.#own.isEmpty,
       nowMs,
     )

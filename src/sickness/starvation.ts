@@ -6,8 +6,10 @@ import { LATE_MS_MIN, WINDOW_MS } from './figures.ts'
 import { isAway, type Other } from './room.ts'
 import { ROUND_MS } from './verdict.ts'
 
-/** A member that uses so many cores is busy, and not starved. It is half of a quota with which containers often run. */
+/** A member that uses fewer cores is never busy. It is half of a quota with which containers often run. */
 export const COMPUTING_CORES_MIN = 0.125
+/** A member that uses so many cores is never starved. With less, a machine that stands still most of the time would pass as busy. */
+const COMPUTING_CORES_MAX = 0.4
 export const STARVED_WORDS = 'it gets too little CPU time to run its timers, unlike its peers'
 const LATE_MS = 250
 /** A member is no longer late after so many punctual rounds in a row. */
@@ -22,6 +24,11 @@ const LOST_MS_MIN = 2_000
 /** Lateness is common if more than one machine, and more than this share of them, was late in the last seconds. */
 const COMMON_SHARE = 1 / 4
 
+/** Whether its own work explains why a member is late. Under a small quota, half of that quota does. */
+export function isComputing(usedCores: number, coresMax = Number.POSITIVE_INFINITY): boolean {
+  return usedCores >= Math.max(COMPUTING_CORES_MIN, Math.min(coresMax / 2, COMPUTING_CORES_MAX))
+}
+
 /** Whether the rounds of this member are late. */
 export class Lateness {
   /** When the round before the last one ran. */
@@ -31,12 +38,12 @@ export class Lateness {
   #punctual = PUNCTUAL_ROUNDS
   #lostMs = 0
 
-  /** `cores`: those that the member uses. Without work, it may be as late as it likes. */
-  round(cores: number, hasWork: boolean, nowMs: number): void {
+  /** `computes`: see `isComputing`. Without work, the member may be as late as it likes. */
+  round(computes: boolean, hasWork: boolean, nowMs: number): void {
     this.beforeMs = this.#roundMs ?? nowMs - ROUND_MS
     this.#roundMs = nowMs
     const lateMs = nowMs - this.beforeMs - ROUND_MS
-    const isLate = lateMs >= LATE_MS && cores < COMPUTING_CORES_MIN
+    const isLate = lateMs >= LATE_MS && !computes
     this.#lostMs = this.isLate ? this.#lostMs + lateMs : 0
     this.#punctual = isLate ? 0 : this.#punctual + 1
     if (isLate && hasWork) this.#sinceMs ??= nowMs

@@ -223,6 +223,7 @@ export class Members {
       mustStay: sharesNothing ? 'it shares no virtual IP' : undefined,
       isDrained: member.isDrained,
       movable: this.#targets(member).length > 0 ? member.owned.size : 0,
+      coresMax: capacity,
       work: { cores, bytes: 0 },
       spare: { cores: Math.max(0, BUSY.usableShare * capacity - cores), bytes: 2 ** 30 },
     }
