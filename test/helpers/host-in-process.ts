@@ -132,9 +132,10 @@ export class SpoiledHost {
     )
   }
 
-  /** On a SQLite store of its own; both end with the test. */
-  static async start(t: Test): Promise<SpoiledHost> {
+  /** On a SQLite store of its own; both end with the test. `restartMs`: see `Store`. */
+  static async start(t: Test, restartMs?: number): Promise<SpoiledHost> {
     const store = await openStore({ log }, `sqlite:${join(t.testdir(), 'aries.db')}`)
+    Object.assign(store, { restartMs })
     const host = new SpoiledHost('n1', await store.register('n1', 600_000), store)
     t.teardown(async () => {
       await host.host.stop()

@@ -6,7 +6,10 @@ import { OpenWorker } from '../../src/host/worker/open-worker.ts'
 import { InternalMail } from '../../src/host/worker/turns/internal-mail.ts'
 import type { Mail } from '../../src/host/worker/turns/mailbox.ts'
 import { Worker } from '../../src/worker/index.ts'
+import { SpoiledHost } from '../helpers/host-in-process.ts'
+import { LinkClient } from '../helpers/session-client.ts'
 import { until } from '../helpers/until.ts'
+import { runs, tills } from './fixtures/till.ts'
 import { config, workerDeps } from './worker-deps.ts'
 
 class Idle extends Worker {
@@ -49,3 +52,29 @@ t.test('after 2 s of silence, alarms and messages wait, and requests still run',
   await until('all are committed', () => done.length === 5)
   t.same(ran, ['alarm', 'next message'])
 })
+
+for (const key of ['till', 'durable-till', 'interleaving-till']) {
+  t.test(`${key}: a client that reconnects meanwhile leaves before it comes back`, async (t) => {
+    const host = await SpoiledHost.start(t, 600_000)
+    const id = { class: key, key }
+    await host.open(id)
+    const link = await LinkClient.connect(host.port)
+    t.teardown(() => link.close())
+    link.open('old', `${key}/${key}`)
+    await link.next('accept')
+    tills.get(key)!.webSocketOpen = () => void runs.push(`${key} open`)
+    const { records } = host
+    const release = host.holdCommits()
+    const paid = host.request(id, { method: 'POST' })
+    await until('a commit waits', () => host.records > records)
+    host.passSilence()
+    runs.length = 0
+    link.send({ type: 'close', sid: 'old', code: 1000, reason: '' })
+    link.open('new', `${key}/${key}`)
+    await until('the open has run', () => runs.includes(`${key} open`))
+    release()
+    await paid
+    await until('the close has run', () => runs.includes(`${key} close`))
+    t.same(runs, [`${key} close`, `${key} open`])
+  })
+}

@@ -121,7 +121,7 @@ export class Mailbox {
    *
    * This is the rule for an outage. A turn that the store cannot take is undone, but not what its handler has done
    * elsewhere. So mail that needs the store does not begin. While a silent store may only be failing over, requests
-   * still begin, because they would fail otherwise.
+   * still begin, because they would fail otherwise. Their changes may be committed, so earlier mail of sessions runs first.
    */
   next(isFrozen: boolean): Mail | undefined {
     const store = this.#store
@@ -137,7 +137,14 @@ export class Mailbox {
       if (!mail) return undefined
       const error = store.storeError(true)
       if (!error && store.isStale()) return undefined
-      const mayRead = mail.mayOnlyRead === true && store.mayRead(mail)
+      const hasWriter = !error && this.find(mayWriteAndCannotWait) !== undefined
+      const holdsSession = !error && this.#held.some(isOfSession)
+      if (hasWriter && holdsSession) {
+        this.release()
+        continue
+      }
+      if (hasWriter && isOfSession(mail)) return mail
+      const mayRead = !holdsSession && mail.mayOnlyRead === true && store.mayRead(mail)
       const mayRun = error
         ? mail.inOutage === 'runs' || mayRead
         : mail.inOutage !== 'waits' || (mayRead && !store.awaitsCommit())
@@ -229,6 +236,14 @@ export class Mailbox {
     this.#head = 0
     return all
   }
+}
+
+function isOfSession({ kind }: Mail): boolean {
+  return kind === 'session' || kind === 'message'
+}
+
+function mayWriteAndCannotWait({ inOutage, isRead }: Mail): boolean {
+  return inOutage === 'refused' && isRead !== true
 }
 
 function bytesOf(held: readonly Mail[]): number {
