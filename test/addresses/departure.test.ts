@@ -22,8 +22,8 @@ function answer(path: string, ageMs: number, isStream = true) {
   }
 }
 
-/** Gives each answer a connection. Resolves with whether the move waits for the last answer, and for no other. */
-async function waitsForLast(...answers: ReturnType<typeof answer>[]): Promise<boolean> {
+/** Gives each answer a connection. */
+function departureOf(...answers: ReturnType<typeof answer>[]) {
   const connections = answers.map((exchange) => {
     const stream = new PassThrough()
     const http = { exchanges: [exchange], dismiss() {} }
@@ -32,7 +32,12 @@ async function waitsForLast(...answers: ReturnType<typeof answer>[]): Promise<bo
   })
   const tracker = { at: () => connections.filter(({ stream }) => stream) }
   const deps = { tracker, closing: { filesAt: () => [] }, engine: { tunnels: [] }, sessions: [] }
-  const departure = new Departure(deps as never, ADDRESS, undefined)
+  return { connections, departure: new Departure(deps as never, ADDRESS, undefined) }
+}
+
+/** Resolves with whether the move waits for the last answer, and for no other. */
+async function waitsForLast(...answers: ReturnType<typeof answer>[]): Promise<boolean> {
+  const { connections, departure } = departureOf(...answers)
   await departure.awaitResponses(0, MOVE_TIMEOUT_MS)
   const late = sleep(SETTLE_TIMEOUT_MS / 2, false, { ref: false })
   const settled = departure.settle(SETTLE_TIMEOUT_MS, 0).then(() => true)
@@ -51,4 +56,20 @@ t.test('a move gives up the streams of a path at which one has outlasted the dra
   t.ok(otherPath, 'it waits only for the stream of another path')
   t.ok(noStream, 'it waits only for the response that is no stream')
   t.ok(inTime, 'it waits for a stream that has time left')
+})
+
+t.test('one long stream does not cut the short streams of its path', async (t) => {
+  const short = answer('/chat', 1_500)
+  const { connections, departure } = departureOf(
+    answer('/chat', 40_000),
+    short,
+    answer('/chat', 100),
+  )
+  const drained = departure.awaitResponses(1, MOVE_TIMEOUT_MS)
+  short.isOver = true
+  connections[1]!.stream = undefined
+  await drained
+  const settled = departure.settle(SETTLE_TIMEOUT_MS, 0)
+  t.equal(await Promise.race([settled, sleep(WAIT_MS, 'waits')]), 'waits')
+  for (const each of connections) each.stream = undefined
 })

@@ -57,7 +57,7 @@ export class Departure {
   readonly #parking: Promise<void>[] = []
   /** Connections that were reset in place of being parked. */
   readonly #failed: Tracked[] = []
-  /** The paths at which a stream has taken longer than a move waits in all. */
+  /** The paths at which a stream has taken longer than a move waits in all, and none has ended sooner. */
   readonly #longPaths = new Set<string>()
 
   /** `queueBytesMax`: see `Room`. */
@@ -78,8 +78,13 @@ export class Departure {
     const startMs = performance.now()
     // A second look finds the slow clients that are between two requests now.
     let hasLookedAgain = running.length === 0
+    const shortPaths = new Set<string>()
+    let streams: Exchange[] = []
     await poll(timeoutMs, () => {
       const all = this.#running()
+      for (const { isOver, ageMs, head } of streams)
+        if (isOver && ageMs <= timeoutMs + slowMs) shortPaths.add(head.path)
+      streams = all.map(([, exchange]) => exchange).filter((exchange) => exchange.isStream)
       for (const [tracked, { ageMs }] of all) {
         if (ageMs < slowMs) continue
         longestMs = Math.max(longestMs, ageMs)
@@ -93,7 +98,8 @@ export class Departure {
       return running.length === 0
     })
     for (const [, { isStream, ageMs, head }] of running)
-      if (isStream && ageMs > timeoutMs + slowMs) this.#longPaths.add(head.path)
+      if (isStream && ageMs > timeoutMs + slowMs && !shortPaths.has(head.path))
+        this.#longPaths.add(head.path)
     let owing = this.#owing()
     await poll(startMs + timeoutMs - performance.now(), () => {
       const now = new Set(owing.length > 0 ? this.#owing() : [])
