@@ -114,8 +114,9 @@ export function nodeParts(
     gossip
       .members()
       .some(({ id, state, meta }) => id !== node && state === 'alive' && meta.poolPort > 0)
+  // A node that is still warming up has a port, but reports no load.
   const othersTakeWorkers = (): boolean =>
-    placer.standbyHosts().length > 0 &&
+    placer.standbyHosts().some((other) => gossip.member(other.node)?.load) &&
     [...config().classes.values()].every(({ pin, perNodeMax }) => !pin && perNodeMax === undefined)
   const mayWarmUp = warmsUp() && !init.isDev
   const failedTurns = new FailedTurns(world.clock)

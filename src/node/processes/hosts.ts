@@ -465,7 +465,7 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
   /** A broken module is reported when a request needs it. After a crash, the workers of this node must not wait for all classes. */
   protected preload(host: HostProcess): Promise<void> | undefined {
     const loading = host.load().catch(() => undefined)
-    return this.untilLoaded(loading, this.#lastId === 1 ? this.#init.warmUpMs() : 0)
+    return this.#lastId === 1 ? this.untilLoaded(loading, this.#init.warmUpMs) : undefined
   }
 
   protected onCurrent(host: HostProcess, before: HostProcess | undefined): void {

@@ -195,8 +195,7 @@ export class Pools extends Supervisor<PoolMethods, PoolProcess> {
 
   /** The code on disk may have changed by the first request. */
   protected preload(pool: PoolProcess): Promise<void> | undefined {
-    const limitMs = this.#init.warmUpMs()
-    const everywhere = limitMs > 0
+    const everywhere = this.#init.warmUpMs() > 0
     const loading = pool
       .load({
         classes: this.#init.classes(),
@@ -205,7 +204,7 @@ export class Pools extends Supervisor<PoolMethods, PoolProcess> {
       .then(() => (everywhere ? pool.call('warm-up') : undefined))
       .catch(() => undefined)
       .then(() => this.#restWhenIdle(pool))
-    return this.untilLoaded(loading, limitMs)
+    return this.untilLoaded(loading, this.#init.warmUpMs)
   }
 
   protected onCurrent(): void {

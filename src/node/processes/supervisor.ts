@@ -12,6 +12,7 @@ export const RESTART_TIMES: BackoffTimes = { firstMs: 50, maxMs: 5_000, stableMs
 const LINGER_MS = 2_000
 /** How much later a spare is started: that takes a core for a second, which workers need at first. */
 const SPARE_DELAY_MS = 1_000
+const LOAD_CHECK_MS = 100
 
 interface RetireTerms {
   readonly graceMs?: number
@@ -68,12 +69,18 @@ export abstract class Supervisor<Methods extends ChildMethods, P extends ServerP
   /** Has a process that is about to become current or spare load its modules, and ignores their errors. It waits for a returned promise. */
   protected abstract preload(process: P): Promise<void> | undefined
 
-  /** Waits for `loading`, but not longer than `limitMs`: a module may hang. */
-  protected untilLoaded(loading: Promise<void>, limitMs: number): Promise<void> | undefined {
-    if (limitMs === 0) return undefined
+  /** Waits for `loading`, but not longer than `limitMs`: a module may hang. The limit falls when the other nodes fail. */
+  protected untilLoaded(loading: Promise<void>, limitMs: () => number): Promise<void> | undefined {
+    if (limitMs() === 0) return undefined
+    const { clock } = this.deps.world
+    const startMs = clock.nowMs()
     return new Promise((resolve) => {
-      const limit = this.deps.world.clock.after(limitMs, resolve)
-      void loading.then(() => resolve(limit.cancel()))
+      const check = (): void => {
+        if (clock.nowMs() - startMs >= limitMs()) resolve()
+        else timer = clock.after(LOAD_CHECK_MS, check)
+      }
+      let timer = clock.after(LOAD_CHECK_MS, check)
+      void loading.then(() => resolve(timer.cancel()))
     })
   }
 
