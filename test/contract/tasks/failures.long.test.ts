@@ -87,12 +87,11 @@ t.test('an error after the response does not disturb the next task', async (t) =
 t.test('a thread that its tasks have filled is replaced between two of them', async (t) => {
   const leak = () => {
     const thread = globalThis as { kept?: Buffer[] }
-    // At twice the limit, a task is stopped at once. Quick requests would get there before an idle thread is checked.
-    if (thread.kept?.length !== 8)
-      thread.kept = [...(thread.kept ?? []), Buffer.alloc(10_000_000, 1)]
     // A task that computes keeps a thread of its own.
     const before = process.threadCpuUsage()
     while (process.threadCpuUsage(before).user < 25_000);
+    // This comes last, because a run that stays above the limit is stopped itself.
+    thread.kept = [...(thread.kept ?? []), Buffer.alloc(10_000_000)]
     return thread.kept.length
   }
   const answers: Answer[] = []
@@ -103,5 +102,10 @@ t.test('a thread that its tasks have filled is replaced between two of them', as
   t.same(
     answers.filter(({ status }) => status !== 200),
     [],
+  )
+  // Seven buffers alone are above the limit.
+  t.notOk(
+    answers.some(({ body }) => Number(body) > 7),
+    'no task begins in a full thread',
   )
 })
