@@ -1,14 +1,12 @@
 /** Entry point of a piscina thread that runs one task at a time. */
 
-import { getHeapStatistics } from 'node:v8'
 import { takeRelayed } from './relay.ts'
 import { bodyOf } from './task-body.ts'
 import type { UnloadedError } from './task-modules.ts'
 import type { RunUsage } from './task-profiles.ts'
 import { prepareThread, reportTurns, startTaskThread, type TaskThread } from './task-thread.ts'
-import type { ExclusiveCall, RunResult, ThreadSetup } from './task-thread-ipc.ts'
+import type { ExclusiveCall, ThreadSetup } from './task-thread-ipc.ts'
 import { RunHeartbeat } from './thread-board.ts'
-import { usedMbOf } from './thread-memory.ts'
 
 const BEAT_MS = 50
 
@@ -25,7 +23,7 @@ function threadOf(setup: ThreadSetup): TaskThread {
 }
 
 /** Resolves with what the run has used, when all of its work is done. */
-export default async function run(call: ExclusiveCall): Promise<RunResult> {
+export default async function run(call: ExclusiveCall): Promise<RunUsage> {
   const { setup, task, port, pulse, waitMs } = call
   const own = threadOf(setup)
   // Loads the module first, because loading must not count as CPU time of the task.
@@ -52,7 +50,7 @@ export default async function run(call: ExclusiveCall): Promise<RunResult> {
   })
   clearInterval(beating)
   reportTurns()
-  return { ...usage(), leftMb: usedMbOf(getHeapStatistics()) }
+  return usage()
 }
 
 /** Loads modules. Resolves with the error of the first that fails to load, if any. */

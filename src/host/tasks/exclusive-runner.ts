@@ -24,7 +24,6 @@ import type {
   DeclaredTask,
   ExclusiveCall,
   ExclusiveRequest,
-  RunResult,
   ThreadSetup,
 } from './task-thread-ipc.ts'
 import { RunHeartbeat } from './thread-board.ts'
@@ -294,12 +293,8 @@ export class ExclusiveRunner {
     }
     const task = Object.assign(call, { [queueOptionsSymbol]: run })
     this.#piscina.run(task, { signal: run, transferList: [port] }).then(
-      (given) => {
-        const result = given as RunResult
-        // Under steady requests, no sweep finds the thread idle, and a later run would be stopped for this memory.
-        run.memory.add(result.leftMb)
-        this.#retireIfFull(run.threadId, run.memory)
-        if (!run.waitsLong) this.#events.measured(run, result)
+      (usage) => {
+        if (!run.waitsLong) this.#events.measured(run, usage as RunUsage)
         this.#next(run, undefined)
       },
       (error: unknown) => this.#next(run, run.reason ?? endOfThread(error)),
@@ -368,17 +363,12 @@ export class ExclusiveRunner {
     }
   }
 
+  /** A thread with too much memory in use is ended before it affects another task. */
   async #checkIdle(thread: Worker): Promise<void> {
     const memory = new ThreadMemory(this.#limits.taskMemoryMb)
     await memory.check(thread)
-    this.#retireIfFull(thread.threadId, memory)
-  }
-
-  /** A thread with too much memory in use is ended before it affects another task. */
-  #retireIfFull(threadId: number, memory: ThreadMemory): void {
-    if (memory.excess === undefined || threadId < 0 || this.#retired.has(threadId)) return
-    const thread = this.#piscina.threads.find((each) => each.threadId === threadId)
-    if (thread === undefined) return
+    const { threadId } = thread
+    if (memory.excess === undefined || threadId < 0) return
     this.#log.warn(
       { thread: threadId },
       `a thread for tasks still used ${memory.excess} after its task had ended, so the thread is replaced`,

@@ -4,7 +4,6 @@ import type { MessagePort } from 'node:worker_threads'
 import type { MemberCredentials } from '../../base/keys.ts'
 import type { ConfigFile } from '../../config/schema.ts'
 import type { ServedToPool } from '../control/control-loop.ts'
-import type { RunUsage } from './task-profiles.ts'
 
 /** A declared task. Its number identifies it on the board. */
 export interface DeclaredTask {
@@ -78,11 +77,6 @@ export interface ServedToSharedThread extends ServedToThread {
   'client-gone'(params: { readonly run: number }): void
   /** The task blocked the event loop of the thread for this long. */
   blocked(params: { readonly task: string; readonly ms: number }): void
-}
-
-export interface RunResult extends RunUsage {
-  /** The memory that the thread uses after the run. */
-  readonly leftMb: number
 }
 
 /** A call of the thread that runs one task at a time. */

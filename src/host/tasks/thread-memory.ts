@@ -7,7 +7,6 @@
  * outside, by checking the threads several times a second.
  */
 
-import type { HeapInfo } from 'node:v8'
 import type { Worker } from 'node:worker_threads'
 import { ownFilesFlags } from '../../base/own-files.ts'
 
@@ -25,10 +24,6 @@ export function threadOptions(taskMemoryMb: number) {
     execArgv: ownFilesFlags(),
     resourceLimits: { maxOldGenerationSizeMb: 2 * taskMemoryMb + HARD_EXTRA_MB },
   }
-}
-
-export function usedMbOf(heap: HeapInfo): number {
-  return (heap.used_heap_size + heap.external_memory) / MB
 }
 
 /** The memory of a thread while it runs certain tasks. */
@@ -57,12 +52,8 @@ export class ThreadMemory {
     // The thread may have ended, or not have started yet.
     const heap = await thread.getHeapStatistics().catch(() => undefined)
     this.#isAsked = false
-    return heap !== undefined && this.add(usedMbOf(heap))
-  }
-
-  /** Counts a sample. Returns whether the thread has to be ended. */
-  add(usedMb: number): boolean {
-    this.#usedMb = usedMb
+    if (!heap) return false
+    this.#usedMb = (heap.used_heap_size + heap.external_memory) / MB
     this.#samplesAbove = this.#usedMb > this.#limitMb ? this.#samplesAbove + 1 : 0
     return this.#samplesAbove >= SAMPLES_ABOVE_MAX || this.#usedMb > 2 * this.#limitMb
   }

@@ -86,26 +86,18 @@ t.test('an error after the response does not disturb the next task', async (t) =
 
 t.test('a thread that its tasks have filled is replaced between two of them', async (t) => {
   const leak = () => {
-    const thread = globalThis as { kept?: Buffer[] }
     // A task that computes keeps a thread of its own.
     const before = process.threadCpuUsage()
     while (process.threadCpuUsage(before).user < 25_000);
     // This comes last, because a run that stays above the limit is stopped itself.
-    thread.kept = [...(thread.kept ?? []), Buffer.alloc(10_000_000)]
-    return thread.kept.length
+    Object.assign(globalThis, { kept: Buffer.alloc(70_000_000) })
+    return process.getBuiltinModule('node:worker_threads').threadId
   }
-  const answers: Answer[] = []
-  await until('a full thread is gone', async () => {
-    answers.push(await app.task('leaks').ask(leak, { method: 'GET' }))
-    return answers.at(-1)!.body === '1' && answers.some(({ body }) => Number(body) > 3)
-  })
-  t.same(
-    answers.filter(({ status }) => status !== 200),
-    [],
-  )
-  // Seven buffers alone are above the limit.
-  t.notOk(
-    answers.some(({ body }) => Number(body) > 7),
-    'no task begins in a full thread',
-  )
+  const task = app.task('leaks')
+  const full = await task.ask(leak)
+  // Only idle threads are checked, so no request comes meanwhile.
+  await app.logged(new RegExp(`"thread":${full.body},.*the thread is replaced`))
+  const next = await task.ask(leak)
+  t.same([full.status, next.status], [200, 200])
+  t.not(next.body, full.body, 'the next run has another thread')
 })
