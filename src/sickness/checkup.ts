@@ -155,7 +155,7 @@ export class Checkup {
     const evidence =
       this.#evidenceOfStarvation(nowMs) ??
       (this.#self.role === 'node'
-        ? evidenceOfNode(own, vote(ofFronts))
+        ? this.#confirmedByProbes(evidenceOfNode(own, vote(ofFronts)))
         : this.#evidenceOfFront(own, isImplicated, places.size))
     this.#judge(evidence, condition, partners, nowMs)
     // The slow first work of a node that joins stays in its figures for a while, but not in its score.
@@ -246,6 +246,12 @@ export class Checkup {
     const peers = this.#others.peers.filter(({ isInService }) => isInService)
     if (peers.every(({ id, isLate }) => isLate || this.#others.reportOf(id)?.lags)) return undefined
     return { level: 'clear', excess: 0, words: STARVED_WORDS, isLasting: true }
+  }
+
+  /** A quiet node has too little work to rule out a few bad keys, but no key slows its probes down. */
+  #confirmedByProbes(evidence: Evidence): Evidence {
+    const isConfirmed = this.#paths.isOwnNetworkBad && !this.#lateOthers.isCommon
+    return evidence.level === 'worse' && isConfirmed ? { ...evidence, level: 'clear' } : evidence
   }
 
   #watchLateOthers({ isDrained, onlyWarns }: Condition, nowMs: number): string[] {

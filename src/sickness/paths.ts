@@ -1,7 +1,7 @@
-/** The paths to nodes that are bad, although the networks of both ends are well. They are only named. */
+/** Tells the bad paths to single nodes, which are only named, from a fault of the member's own network. */
 import type { Finding } from './compare.ts'
 import { LATE_MS_MIN } from './figures.ts'
-import { type Probe, Probes } from './probes.ts'
+import { PARTNERS_MAX, type Probe, Probes, SLOW_ON_PATH_MIN } from './probes.ts'
 import type { Other } from './room.ts'
 
 /** The warning of a bad path outlasts its evidence by this time. */
@@ -27,6 +27,8 @@ export interface PathRound {
 export class Paths {
   /** The evidence for each node to which only the path from this member is bad. */
   readonly bad = new Map<string, { readonly words: string; readonly atMs: number }>()
+  /** Of a node: the paths to the machines of three nodes, or of both others, have become slow and stay so. */
+  isOwnNetworkBad = false
   readonly #role: Other['role']
   readonly #probes = new Probes()
   /** Of a node: the time of the quickest probe to each machine that has a node. */
@@ -65,6 +67,11 @@ export class Paths {
       const words = this.#evidenceOf(id, round)
       if (words !== undefined) this.bad.set(id, { words, atMs: nowMs })
     }
+    const slowHosts = new Set(
+      nodes.map(({ host }) => host).filter((host) => areLasting(this.#probes.slowAt(host))),
+    )
+    this.isOwnNetworkBad =
+      isImplicated && slowHosts.size > 1 && slowHosts.size >= Math.min(PARTNERS_MAX, hosts.size)
     const isOwnFault = isImplicated || (round.isSick && this.#role === 'front')
     for (const [id, { atMs }] of this.bad) {
       const isOver = nowMs - atMs > PATH_MS || !nodes.some((node) => node.id === id)
@@ -85,7 +92,10 @@ export class Paths {
   #evidenceOf(id: string, { findings }: PathRound): string | undefined {
     if (!this.#probes.isPathSlow(id)) return undefined
     if (this.#role === 'front') return findings.get(id)!.words
-    const slow = this.#probes.slowTo(id)
-    return slow.at(-1)!.atMs - slow[0]!.atMs >= LASTING_MS ? this.#probes.describe(id) : undefined
+    return areLasting(this.#probes.slowTo(id)) ? this.#probes.describe(id) : undefined
   }
+}
+
+function areLasting(slow: readonly Probe[]): boolean {
+  return slow.length >= SLOW_ON_PATH_MIN && slow.at(-1)!.atMs - slow[0]!.atMs >= LASTING_MS
 }

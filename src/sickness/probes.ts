@@ -9,7 +9,7 @@ import { LATE_MS_MIN, median, WINDOW_MS } from './figures.ts'
 const SLOW_SHARE_MIN = 1 / 4
 /** A member compares with so many other machines. Two bad paths may be a coincidence. */
 export const PARTNERS_MAX = 3
-const SLOW_ON_PATH_MIN = 3
+export const SLOW_ON_PATH_MIN = 3
 const PASSED_MIN = 10
 /** Moves cannot get through if none of so many probes in a row has come back. */
 const LOST_IN_ROW = 4
@@ -49,6 +49,11 @@ export class Probes {
   /** The slow probes to that member, the oldest first. */
   slowTo(id: string): readonly Probe[] {
     return this.#probes.filter((each) => each.id === id && isSlow(each))
+  }
+
+  /** The same for all members of a machine. */
+  slowAt(place: string): readonly Probe[] {
+    return this.#probes.filter((each) => each.place === place && isSlow(each))
   }
 
   isPathSlow(id: string): boolean {

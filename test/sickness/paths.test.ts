@@ -1,4 +1,4 @@
-/** Which of its paths to five other nodes a node with work names. */
+/** What a node with work concludes from its probes to five other nodes. */
 import t from 'tap'
 import { Checkup } from '../../src/sickness/checkup.ts'
 import type { Other } from '../../src/sickness/room.ts'
@@ -22,9 +22,11 @@ interface Trouble {
   readonly probeMs: (id: string, sinceMs: number) => number
   readonly storeMs?: (id: string, sinceMs: number) => number
   readonly view?: (id: string, sinceMs: number) => Partial<Other>
+  /** A front finds too few requests late to rule out chance. */
+  readonly isAccused?: boolean
 }
 
-function named({ probeMs, storeMs, view }: Trouble): string[] {
+function play({ probeMs, storeMs, view, isAccused }: Trouble) {
   const checkup = new Checkup({ id: 'n1', role: 'node', host: 'n1' })
   const nodes = new Set<string>()
   for (let nowMs = 0; nowMs < 60_000; nowMs += ROUND_MS) {
@@ -33,12 +35,18 @@ function named({ probeMs, storeMs, view }: Trouble): string[] {
     const others = ['n2', 'n3', 'n4', 'n5', 'n6'].map(
       (id): Other => ({ ...WELL, id, role: 'node', host: id, ...view?.(id, sinceMs) }),
     )
+    if (isAccused) {
+      others.push({ ...WELL, id: 'f1', role: 'front', host: 'n2' })
+      checkup.hear('f1', { finding: { level: 'worse', excess: 0.5, words: 'late' } }, nowMs)
+    }
     const { probe } = checkup.round(others, CONDITION, nowMs)
     if (probe) checkup.probed(probe, probeMs(probe, sinceMs), nowMs, storeMs?.(probe, sinceMs))
     for (const id of checkup.badPaths.keys()) nodes.add(id)
   }
-  return [...nodes]
+  return { nodes: [...nodes], sickness: checkup.sickness }
 }
+
+const named = (trouble: Trouble): string[] => play(trouble).nodes
 
 const toN5 = (ms: number) => (id: string, sinceMs: number) => (id === 'n5' && sinceMs >= 0 ? ms : 1)
 
@@ -65,4 +73,17 @@ t.test('the path to a node that stands still is not named, also if gossip is slo
     view: (id, sinceMs) => ({ silentMs: isStill(id, sinceMs) ? sinceMs : 0 }),
   }
   t.same(named(trouble), [])
+})
+
+t.test('little bad work makes a node sick only if all its paths have become slow', async (t) => {
+  const sicknessOf = (probeMs: Trouble['probeMs']) => play({ probeMs, isAccused: true }).sickness
+  const toAll = (forMs: number) => (_: string, ms: number) => (ms >= 0 && ms < forMs ? 800 : 1)
+  t.ok(sicknessOf(toAll(60_000)))
+  t.notOk(play({ probeMs: toAll(60_000) }).sickness, 'probes alone do not accuse')
+  t.notOk(sicknessOf(toAll(4_000)), 'a stall')
+  t.notOk(sicknessOf(toN5(800)), 'one bad path')
+  t.notOk(
+    sicknessOf(() => 800),
+    'a node that is far away',
+  )
 })
