@@ -93,6 +93,8 @@ export interface ClusterOptions {
   readonly tls?: Record<string, unknown>
   /** Nodes that stand in the map but are not started. */
   readonly spare?: number
+  /** `ports` in the cluster file, by node. */
+  readonly ports?: Readonly<Record<string, string>>
   readonly store?: string
   readonly key?: string
   /** Without `key`: what the member at the address gives for a certificate. */
@@ -312,7 +314,7 @@ export class TestCluster {
   }
 
   #writeMap(): void {
-    const { join: joining } = this.#options
+    const { join: joining, ports } = this.#options
     const seeds = joining?.seeds?.map((id) => `${this.#nodeHost(id)}:${this.dataPort(id)}`)
     const map = {
       cluster: 'test',
@@ -321,7 +323,7 @@ export class TestCluster {
       nodes: this.#nodes
         .slice(0, this.#declared)
         // Measured under the load of other tests, equal machines would differ.
-        .map((n) => ({ ...n, host: this.#nodeHost(n.id), speed: 1 })),
+        .map((n) => ({ ...n, host: this.#nodeHost(n.id), speed: 1, ports: ports?.[n.id] })),
       fronts: this.#fronts.map(({ http: _http, ...f }) => ({ ...f, host: this.#frontHost })),
     }
     writeFileSync(join(this.dir, 'cluster.yaml'), stringify(map))

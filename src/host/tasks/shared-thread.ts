@@ -200,6 +200,10 @@ class SharedThread implements ServerHandlers {
       throw new AriesError('ARIES_E_UNAUTHORIZED', 'the cluster key is missing or wrong')
     }
     const name = fields.get(HEADER.task) ?? ''
+    // The sender remembers a host that had this port before a deploy or a restart.
+    if (name === '' && fields.get(HEADER.worker) !== undefined) {
+      throw new AriesError('ARIES_E_NOT_OWNER', `this process of node ${node} runs only tasks`)
+    }
     const task = this.#tasks.get(name)
     if (task === undefined) {
       throw new AriesError(
