@@ -155,7 +155,7 @@ export class Checkup {
     const evidence =
       this.#evidenceOfStarvation(nowMs) ??
       (this.#self.role === 'node'
-        ? this.#confirmedByProbes(evidenceOfNode(own, vote(ofFronts)))
+        ? this.#evidenceOfNode(own, ofFronts, nowMs)
         : this.#evidenceOfFront(own, isImplicated, places.size))
     this.#judge(evidence, condition, partners, nowMs)
     // The slow first work of a node that joins stays in its figures for a while, but not in its score.
@@ -248,10 +248,17 @@ export class Checkup {
     return { level: 'clear', excess: 0, words: STARVED_WORDS, isLasting: true }
   }
 
-  /** A quiet node has too little work to rule out a few bad keys, but no key slows its probes down. */
-  #confirmedByProbes(evidence: Evidence): Evidence {
-    const isConfirmed = this.#paths.isOwnNetworkBad && !this.#lateOthers.isCommon
-    return evidence.level === 'worse' && isConfirmed ? { ...evidence, level: 'clear' } : evidence
+  /** A quiet node has too little work to rule out bad keys or a bad witness, but neither slows all its probes down. */
+  #evidenceOfNode(
+    own: ReadonlyMap<string, Finding>,
+    ofFronts: readonly Finding[],
+    nowMs: number,
+  ): Evidence {
+    const evidence = evidenceOfNode(own, vote(ofFronts))
+    if (!this.#paths.isOwnNetworkBad || evidence.level === 'clear') return evidence
+    if (this.#others.hasPeerWithSlowProbes(nowMs) || this.#lateOthers.isCommon) return evidence
+    const accusation = [...ofFronts, ...own.values()].find(({ level }) => level !== 'well')
+    return accusation ? { ...evidence, level: 'clear', words: accusation.words } : evidence
   }
 
   #watchLateOthers({ isDrained, onlyWarns }: Condition, nowMs: number): string[] {
@@ -339,6 +346,7 @@ export class Checkup {
 
   #reports({ spare, isDrained, lacksStore }: Condition): Effects['reports'] {
     const { lags } = this.#lateness
+    const { hasSlowProbes } = this.#paths
     const { isSuspect, doubt } = this.#doubt
     const isPeer = (node: string, id: string): boolean => {
       const [subject, other] = [this.#others.get(node), this.#others.get(id)]
@@ -354,9 +362,10 @@ export class Checkup {
         ...(isSuspect && { isSuspect }),
         ...(doubt !== undefined && { doubt }),
         ...(lacksStore && { lacksStore }),
+        ...(hasSlowProbes && { hasSlowProbes }),
         ...(lags && { lags }),
       }),
-      isIdle: this.#own.isEmpty && doubt === undefined && !lacksStore,
+      isIdle: this.#own.isEmpty && doubt === undefined && !lacksStore && !hasSlowProbes,
       findings: this.#nodes.findings(isPeer),
       starved: this.#lateOthers.accused,
       why: this.reasonOf(this.#self.id),

@@ -158,6 +158,12 @@ export class Others {
     )
   }
 
+  hasPeerWithSlowProbes(nowMs: number): boolean {
+    return [...this.#heard.values()].some(
+      ({ report, atMs }) => report.hasSlowProbes && nowMs - atMs < WINDOW_MS,
+    )
+  }
+
   hasSuspectPeer(nowMs: number): boolean {
     return [...this.#heard.values()].some(
       ({ report, atMs }) => report.isSuspect && nowMs - atMs < FRESH_MS,

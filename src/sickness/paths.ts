@@ -29,6 +29,8 @@ export class Paths {
   readonly bad = new Map<string, { readonly words: string; readonly atMs: number }>()
   /** Of a node: the paths to the machines of three nodes, or of both others, have become slow and stay so. */
   isOwnNetworkBad = false
+  /** See `Report.hasSlowProbes`. */
+  hasSlowProbes = false
   readonly #role: Other['role']
   readonly #probes = new Probes()
   /** Of a node: the time of the quickest probe to each machine that has a node. */
@@ -68,10 +70,11 @@ export class Paths {
       if (words !== undefined) this.bad.set(id, { words, atMs: nowMs })
     }
     const slowHosts = new Set(
-      nodes.map(({ host }) => host).filter((host) => areLasting(this.#probes.slowAt(host))),
+      nodes.map(({ host }) => host).filter((host) => areLasting(this.#probes.slowInRowAt(host))),
     )
     this.isOwnNetworkBad =
       isImplicated && slowHosts.size > 1 && slowHosts.size >= Math.min(PARTNERS_MAX, hosts.size)
+    this.hasSlowProbes = isImplicated && this.#role === 'node'
     const isOwnFault = isImplicated || (round.isSick && this.#role === 'front')
     for (const [id, { atMs }] of this.bad) {
       const isOver = nowMs - atMs > PATH_MS || !nodes.some((node) => node.id === id)

@@ -51,9 +51,10 @@ export class Probes {
     return this.#probes.filter((each) => each.id === id && isSlow(each))
   }
 
-  /** The same for all members of a machine. */
-  slowAt(place: string): readonly Probe[] {
-    return this.#probes.filter((each) => each.place === place && isSlow(each))
+  /** The slow probes to a machine since its last quick probe. */
+  slowInRowAt(place: string): readonly Probe[] {
+    const probes = this.#probes.filter((each) => each.place === place)
+    return probes.slice(probes.findLastIndex((each) => !isSlow(each)) + 1)
   }
 
   isPathSlow(id: string): boolean {

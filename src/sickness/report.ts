@@ -29,6 +29,8 @@ export interface Report {
   readonly doubt?: Doubt
   /** The sender is a node that the store does not answer. */
   readonly lacksStore?: boolean
+  /** The sender is a node whose probes to three machines, or to all, have become slow. */
+  readonly hasSlowProbes?: boolean
   /** The rounds of the sender are late, which it announces to all only if it has work. */
   readonly lags?: boolean
   /** The receiver has been late for long, while the sender and the other machines were punctual. */

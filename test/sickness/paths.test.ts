@@ -22,13 +22,16 @@ interface Trouble {
   readonly probeMs: (id: string, sinceMs: number) => number
   readonly storeMs?: (id: string, sinceMs: number) => number
   readonly view?: (id: string, sinceMs: number) => Partial<Other>
-  /** A front finds too few requests late to rule out chance. */
+  /** One of two fronts finds requests late, but too few to rule out chance. */
   readonly isAccused?: boolean
+  /** The probes of a peer are slow, too. */
+  readonly isCommon?: boolean
 }
 
-function play({ probeMs, storeMs, view, isAccused }: Trouble) {
+function play({ probeMs, storeMs, view, isAccused, isCommon }: Trouble) {
   const checkup = new Checkup({ id: 'n1', role: 'node', host: 'n1' })
   const nodes = new Set<string>()
+  let wasSick = false
   for (let nowMs = 0; nowMs < 60_000; nowMs += ROUND_MS) {
     const sinceMs = nowMs - 20_000
     checkup.observe([{ id: nowMs, unit: nowMs, kind: 'turns', ms: 1, result: 'done' }])
@@ -38,12 +41,16 @@ function play({ probeMs, storeMs, view, isAccused }: Trouble) {
     if (isAccused) {
       others.push({ ...WELL, id: 'f1', role: 'front', host: 'n2' })
       checkup.hear('f1', { finding: { level: 'worse', excess: 0.5, words: 'late' } }, nowMs)
+      others.push({ ...WELL, id: 'f2', role: 'front', host: 'n3' })
+      checkup.hear('f2', { finding: { level: 'well', excess: 0, words: '' } }, nowMs)
     }
+    if (isCommon) checkup.hear('n2', { spare: IDLE, hasSlowProbes: true }, nowMs)
     const { probe } = checkup.round(others, CONDITION, nowMs)
     if (probe) checkup.probed(probe, probeMs(probe, sinceMs), nowMs, storeMs?.(probe, sinceMs))
     for (const id of checkup.badPaths.keys()) nodes.add(id)
+    wasSick ||= checkup.sickness !== undefined
   }
-  return { nodes: [...nodes], sickness: checkup.sickness }
+  return { nodes: [...nodes], wasSick }
 }
 
 const named = (trouble: Trouble): string[] => play(trouble).nodes
@@ -76,14 +83,15 @@ t.test('the path to a node that stands still is not named, also if gossip is slo
 })
 
 t.test('little bad work makes a node sick only if all its paths have become slow', async (t) => {
-  const sicknessOf = (probeMs: Trouble['probeMs']) => play({ probeMs, isAccused: true }).sickness
+  const getsSick = (probeMs: Trouble['probeMs']) => play({ probeMs, isAccused: true }).wasSick
   const toAll = (forMs: number) => (_: string, ms: number) => (ms >= 0 && ms < forMs ? 800 : 1)
-  t.ok(sicknessOf(toAll(60_000)))
-  t.notOk(play({ probeMs: toAll(60_000) }).sickness, 'probes alone do not accuse')
-  t.notOk(sicknessOf(toAll(4_000)), 'a stall')
-  t.notOk(sicknessOf(toN5(800)), 'one bad path')
+  t.ok(getsSick(toAll(60_000)))
+  t.notOk(play({ probeMs: toAll(60_000) }).wasSick, 'probes alone do not accuse')
+  t.notOk(getsSick(toAll(8_000)), 'a stall')
+  t.notOk(play({ probeMs: toAll(60_000), isAccused: true, isCommon: true }).wasSick, 'all are slow')
+  t.notOk(getsSick(toN5(800)), 'one bad path')
   t.notOk(
-    sicknessOf(() => 800),
+    getsSick(() => 800),
     'a node that is far away',
   )
 })
