@@ -10,6 +10,7 @@ import type { Clock } from '../base/world.ts'
 import {
   formatOwner,
   HEADER,
+  LACKS_TASK,
   LINK_PROTOCOL,
   OWN_WAIT_PART,
   type OwnerAddress,
@@ -295,7 +296,9 @@ export class HostServer implements ServerHandlers {
         'a request failed with an internal error; this is a bug in Aries, please report it',
       )
     }
-    sendError(http, this.#deps.node, error)
+    // The front may remember a pool that had this port.
+    const headers = error.code === 'ARIES_E_NO_ROUTE' ? { [HEADER.load]: LACKS_TASK } : {}
+    sendError(http, this.#deps.node, error, headers)
   }
 
   /**

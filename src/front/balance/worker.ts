@@ -113,7 +113,7 @@ export class WorkerPicker implements Picker {
 
   done(failure: AttemptFailure | undefined, ms: number, status: number): void {
     this.#endGuess()
-    if (failure !== undefined && this.#owner !== undefined && failure.phase !== 'not-owner') {
+    if (failure !== undefined && this.#owner !== undefined) {
       this.#balance.owners.forget(this.#worker, this.#owner)
     }
     countRequest(this.#balance.stats, 'worker', status, ms)

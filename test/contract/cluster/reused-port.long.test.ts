@@ -40,3 +40,10 @@ t.test('requests and calls find a worker whose former port belongs to a pool', a
   t.equal((await app.process('pool')).port, port)
   t.same([await call().catch(String), await callee.add().catch(String)], [3, 4])
 })
+
+t.test('a host tells a front that takes it for a pool to try another node', async (t) => {
+  const { port } = await app.process('host')
+  const init = { method: 'POST', body: 'text', headers: { 'aries-task': 'hello' } }
+  const { status, headers } = await fetch(`http://127.0.0.1:${port}/`, init)
+  t.same([status, headers.get('aries-load')], [404, 'lacks-task'])
+})
