@@ -24,7 +24,7 @@ export const BENCHMARKS: readonly (Program & { readonly minutes: number })[] = [
     12,
     'what clients notice when their front is drained or dies, beside HAProxy with keepalived',
   ),
-  bench('year', 48, 'the outage of ten kinds of programs by the events of a year (root)'),
+  bench('year', 45, 'the outage of ten kinds of programs by the events of a year (root)'),
   bench('availability', 9, 'outages by cables and commands, beside HAProxy with keepalived'),
   bench('tasks', 4, 'tasks and uploads, beside two Node processes behind nginx'),
   bench('first-tasks', 1, 'the first tasks on a node that has just restarted'),
