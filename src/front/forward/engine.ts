@@ -173,14 +173,14 @@ export class Engine implements ClientTracker {
    * `graceMs`. Event streams and tunnels are cut after `LASTING_GRACE_MS`. Connections that were handed over are not
    * affected. `isGraceful`: an idle connection serves one more request, which its client may be sending now, and event
    * streams and tunnels get the whole `graceMs`. `finishMs`: running requests get at least this time, except for the
-   * event streams of a GET.
+   * event streams of a GET, and an idle connection may send one more request for as long as those streams last.
    */
-  async close(graceMs: number, isGraceful = false, finishMs?: number): Promise<void> {
+  async close(graceMs: number, isGraceful = false, finishMs = 0): Promise<void> {
     const context = this.#context
     context.closing = true
     this.#isOver = !isGraceful
     context.pools.close()
-    for (const client of this.#clients) client.shutDown(isGraceful)
+    for (const client of this.#clients) client.shutDown(isGraceful || finishMs > 0)
     if (!this.#isEmpty) await this.#whenClientsGone(graceMs, isGraceful, finishMs)
     context.truncationLog.flush()
     context.pools.destroy()
@@ -227,7 +227,7 @@ export class Engine implements ClientTracker {
     this.#checkEmpty()
   }
 
-  async #whenClientsGone(graceMs: number, isGraceful: boolean, finishMs = 0): Promise<void> {
+  async #whenClientsGone(graceMs: number, isGraceful: boolean, finishMs: number): Promise<void> {
     const lastingMs = isGraceful ? graceMs : Math.min(graceMs, LASTING_GRACE_MS)
     const timers: NodeJS.Timeout[] = []
     const after = (ms: number, then: (ms: number) => void): void =>
@@ -241,8 +241,8 @@ export class Engine implements ClientTracker {
       })
     }
     after(Math.max(lastingMs, finishMs), (ms) => this.#cutLasting(ms, () => true))
+    if (finishMs > 0) after(lastingMs, () => this.#closeIdle())
     if (finishMs > graceMs) {
-      after(graceMs, () => this.#closeIdle())
       after(finishMs, (ms) => this.#cutAll(ms, 'finishTimeoutMs'))
     } else {
       const limit = isGraceful ? 'front.handoverTimeoutMs' : 'front.drainTimeoutMs'

@@ -9,6 +9,7 @@ import t, { type Test } from 'tap'
 import { open } from '../../helpers/ask.ts'
 import { type FrontOptions, type Settings, startFront } from '../../helpers/front.ts'
 import { askHttp2, session } from '../../helpers/http2.ts'
+import { isListening } from '../../helpers/ports.ts'
 import { dial } from '../../helpers/raw-socket.ts'
 import { serve } from '../../helpers/servers.ts'
 import { until } from '../../helpers/until.ts'
@@ -171,4 +172,18 @@ t.test('a response outlasts its route, its upstream and its listener', async (t)
   await front.renew({ routes: [{ path: '/', respond: {} }] })
   endAll()
   t.same(await Promise.all(running.map(outcomeOf)), ['begin, end', 'begin, end'])
+})
+
+t.test('in edition 2, a stopping front serves a request that was on its way', async (t) => {
+  const { front } = await started(t, { edition: 2, front: { drainTimeoutMs: 600_000 } })
+  const [busy, idle] = [await dial(t, front.port), await dial(t, front.port)]
+  await Promise.all([busy.get('/hello'), idle.get('/hello')])
+  const stopped = front.stop()
+  await until('the port is closed', async () => !(await isListening(front.port)))
+  // The shards hear of the stop a moment after the port has closed.
+  let last = await busy.get('/hello')
+  while (!/connection: close/i.test(busy.text)) last = await busy.get('/hello')
+  t.equal(last.status, 200)
+  await idle.gone()
+  t.equal(await stopped, 0)
 })
