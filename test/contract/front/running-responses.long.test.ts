@@ -138,7 +138,9 @@ for (const [name, settings, limit] of [
 }
 
 t.test('only eight replaced processes keep their responses', async (t) => {
-  const { front, replace, endAll } = await started(t, { edition: 2 })
+  // The first downloads are silent during all nine restarts.
+  const limits = { ...SHORT_LIMITS, bodyIdleTimeoutMs: 600_000 }
+  const { front, replace, endAll } = await started(t, { edition: 2, front: limits })
   const outcomes: Promise<string>[] = []
   for (let i = 0; i < 9; i++) {
     outcomes.push(outcomeOf(await open(front.url, '/download')))
