@@ -123,6 +123,20 @@ t.test(
   },
 )
 
+t.test('a failed command ends the claim, also if the front stalls after it', async (t) => {
+  const terms: number[] = []
+  const tell = (name: string, view: HolderView) =>
+    name === 'view' && terms.push(view.addresses[0]!.term)
+  const write = () => void Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 600)
+  const deps = { log: pino({ level: 'error' }, { write }), mainThread: { tell } as never }
+  const self = { id: 'f1', host: '127.0.0.1', port: await freePort() }
+  const { methods } = new Holder(deps, { self, cluster: 'test', times: TIMES.lan } as never)
+  t.teardown(() => methods.stop())
+  const addresses = [{ ...entry, command: ['false'] }]
+  await methods.start({ config: { addresses, others: [], keys: [], folder: '.' }, held: [] })
+  await t.resolves(until('it has claimed the address anew', () => terms.includes(2)))
+})
+
 t.test('a command gets the present secrets of the environment file', async (t) => {
   const folder = t.testdir({ environment: 'CLOUD_TOKEN=old\n' })
   const file = join(folder, 'environment')

@@ -37,6 +37,8 @@ export class ByCommand implements Attachment {
   /** `doubtful`: it was taken, and a repetition of that has failed. It may well still be here, so it is kept. */
   #state: keyof typeof AFTER_TAKE = 'away'
   #failure: { readonly why: string; readonly untilMs: number } | undefined
+  /** A failed `take` has to end the claim, also if the thread stalls for the whole pause. */
+  #isFailureNew = false
   #pauses = new Backoff(PAUSES)
   #failedMs = Number.NEGATIVE_INFINITY
 
@@ -67,7 +69,9 @@ export class ByCommand implements Attachment {
     this.#isKnown = true
     const failure = this.#failure
     if (failure === undefined) return undefined
-    if (!this.isInDoubt) return nowMs < failure.untilMs ? failure.why : undefined
+    const isNew = this.#isFailureNew
+    this.#isFailureNew = false
+    if (!this.isInDoubt) return isNew || nowMs < failure.untilMs ? failure.why : undefined
     if (nowMs >= failure.untilMs) {
       this.#failure = { ...failure, untilMs: Number.POSITIVE_INFINITY }
       void this.take().catch(() => {})
@@ -82,6 +86,7 @@ export class ByCommand implements Attachment {
     if (why !== undefined) {
       this.#failedMs = performance.now()
       this.#failure = { why, untilMs: this.#failedMs + this.#pauses.delayMs(0) }
+      this.#isFailureNew = true
       throw new Error(why)
     }
     this.#failure = undefined
