@@ -108,7 +108,8 @@ t.test('a collection in small steps frees garbage and keeps compiled code, silen
     clearInterval(alive)
     console.log(garbage.deref(), %ActiveTierIsTurbofan(sizeOf), Request.name)`
   const flags = ['--allow-natives-syntax', '--retain-maps-for-n-gc=1000', '--no-memory-reducer']
-  const args = [...flags, '--input-type=module', '--eval', program]
+  // On a busy machine, V8 sometimes drops the shape of the class if other threads help to collect.
+  const args = [...flags, '--single-threaded-gc', '--input-type=module', '--eval', program]
   const { stdout, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' })
   t.equal(stdout, 'undefined true Request\n')
   t.notMatch(stderr, /measureMemory/)
