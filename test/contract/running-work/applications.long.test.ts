@@ -209,9 +209,11 @@ t.test('with `stop-first`, the old copy has ended before the new copy loads', as
   t.equal(await text(uploaded), old, 'the old copy serves an upload that the move has met')
   const waiting = pidOf('editor')
   await app.noted('saving')
-  await app.worker('editor', 'all').shows('sessions', 0)
+  // The new host holds all events back, also the event that ends the session.
+  await app.worker('editor', 'all').shows('queued', /^[1-9]/)
   app.open('saving')
   const next = await waiting
+  await app.worker('editor', 'all').shows('sessions', 0)
   t.same(
     app.notes('').filter((line) => line.startsWith(`${old} `) || line.startsWith(`${next} `)),
     [
