@@ -1,5 +1,5 @@
 /** The main threads and holders of fronts on loopback. Their shards are stand-ins, and a command moves the address. */
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { mock } from 'node:test'
@@ -134,7 +134,46 @@ t.test('a failed command ends the claim, also if the front stalls after it', asy
   t.teardown(() => methods.stop())
   const addresses = [{ ...entry, command: ['false'] }]
   await methods.start({ config: { addresses, others: [], keys: [], folder: '.' }, held: [] })
-  await t.resolves(until('it has claimed the address anew', () => terms.includes(2)))
+  await t.resolves(until('it has claimed the address anew', () => terms.includes(3)))
+})
+
+t.test('the successor of a front repeats a command that has not succeeded yet', async (t) => {
+  const folder = t.testdir()
+  const command = ['sh', '-c', 'test -e works && touch "$0"']
+  const config = { addresses: [{ ...entry, command }], others: [], keys: [], folder }
+  const self = { id: 'f1', host: '127.0.0.1', port: await freePort() }
+  const setup = { self, cluster: 'test', times: TIMES.lan } as never
+  const newHolder = () => new Holder({ log, mainThread: { tell() {} } as never }, setup).methods
+  const old = newHolder()
+  await old.start({ config, held })
+  await old.vacate({ address })
+  await t.rejects(old.reclaim({ address }))
+  const inherited = await old.pause()
+  await old.awaitCommands({ address })
+  writeFileSync(join(folder, 'works'), '')
+  const next = newHolder()
+  await next.start({ config, held: inherited })
+  await next.awaitCommands({ address })
+  t.ok(existsSync(join(folder, 'take')))
+  await next.stop()
+})
+
+t.test('a command that succeeded before a release confirms no later claim', async (t) => {
+  const init = { ...entry, command: ['sh', '-c', 'mkdir "$0"'], folder: t.testdir(), front: 'f1' }
+  const command = new ByCommand(init)
+  await t.rejects(Promise.all([command.take(), command.release(), command.take()]))
+  t.equal(command.isInDoubt, false, 'the address is surely not here')
+})
+
+t.test('a failed release does not revive a failure that was overcome', async (t) => {
+  const script = 'test "$0" = take && ! mkdir tried'
+  const init = { ...entry, command: ['sh', '-c', script], folder: t.testdir(), front: 'f1' }
+  const command = new ByCommand(init)
+  command.inherit()
+  await t.rejects(command.take())
+  await command.take()
+  await command.release()
+  t.equal(command.check({}, performance.now()), undefined)
 })
 
 t.test('a command gets the present secrets of the environment file', async (t) => {

@@ -9,14 +9,6 @@ const PAUSES = { firstMs: 500, maxMs: 10_000, stableMs: Number.POSITIVE_INFINITY
 /** The end of the command's error output that the status shows. */
 const OUTPUT_LENGTH_MAX = 300
 
-/** The next state when a `take` ends. `away`: the address was released meanwhile. */
-const AFTER_TAKE = {
-  away: { success: 'away', failure: 'away' },
-  taking: { success: 'here', failure: 'taking' },
-  here: { success: 'here', failure: 'doubtful' },
-  doubtful: { success: 'here', failure: 'doubtful' },
-} as const
-
 interface ByCommandInit {
   readonly address: string
   readonly front: string
@@ -35,7 +27,9 @@ export class ByCommand implements Attachment {
   /** Whether it is known what an earlier process has left on this machine. */
   #isKnown = false
   /** `doubtful`: it was taken, and a repetition of that has failed. It may well still be here, so it is kept. */
-  #state: keyof typeof AFTER_TAKE = 'away'
+  #state: 'away' | 'taking' | 'here' | 'doubtful' = 'away'
+  /** A `take` says nothing about the state after a later release. */
+  #releases = 0
   #failure: { readonly why: string; readonly untilMs: number } | undefined
   /** A failed `take` has to end the claim, also if the thread stalls for the whole pause. */
   #isFailureNew = false
@@ -81,12 +75,16 @@ export class ByCommand implements Attachment {
 
   async take(): Promise<void> {
     if (this.#state === 'away') this.#state = 'taking'
+    const releases = this.#releases
     const why = await this.#run('take')
-    this.#state = AFTER_TAKE[this.#state][why === undefined ? 'success' : 'failure']
+    if (releases === this.#releases) {
+      if (why === undefined) this.#state = 'here'
+      else if (this.#state === 'here') this.#state = 'doubtful'
+    }
+    this.#isFailureNew = why !== undefined
     if (why !== undefined) {
       this.#failedMs = performance.now()
       this.#failure = { why, untilMs: this.#failedMs + this.#pauses.delayMs(0) }
-      this.#isFailureNew = true
       throw new Error(why)
     }
     this.#failure = undefined
@@ -96,6 +94,7 @@ export class ByCommand implements Attachment {
 
   async release(): Promise<void> {
     this.#state = 'away'
+    this.#releases++
     const why = await this.#run('release')
     if (why !== undefined) this.#failure ??= { why, untilMs: 0 }
   }

@@ -132,6 +132,9 @@ export class Holder {
       await this.#adverts.start()
       const tickMs = Math.min(TICK_MS_MAX, this.#setup.times.advertMs / 2)
       this.#timer = setInterval(() => this.#step(), tickMs)
+      for (const { address, isUnconfirmed } of held) {
+        if (isUnconfirmed && this.#core.holds(address)) void this.#take(address, false)
+      }
       this.#step(true)
       return this.#lastView!
     },
@@ -189,7 +192,10 @@ export class Holder {
     pause: async (): Promise<Held> => {
       for (const { attachment } of this.#attached.values()) attachment.extend(REPLACE_MS)
       await this.#end({ ...this.#core.advert(), pauseMs: REPLACE_MS })
-      return this.#core.held(performance.now())
+      return this.#core.held(performance.now()).map((each) => ({
+        ...each,
+        isUnconfirmed: this.#attached.get(each.address)?.attachment.isUnconfirmed === true,
+      }))
     },
     stop: async (): Promise<void> => {
       for (const { address } of this.#core.held(0))

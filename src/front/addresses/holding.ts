@@ -75,7 +75,13 @@ export interface AddressView {
 }
 
 /** What the process that replaces this one needs. */
-export type Held = readonly { address: string; term: number; heldMs: number }[]
+export type Held = readonly {
+  address: string
+  term: number
+  heldMs: number
+  /** The command that takes the address is running or has failed, so the new process repeats it. */
+  isUnconfirmed?: boolean
+}[]
 
 const NEVER = Number.POSITIVE_INFINITY
 /** Switches that inspect ARP turn a port off at 15 frames a second. */
