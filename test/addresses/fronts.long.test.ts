@@ -152,7 +152,7 @@ t.test('the successor of a front repeats a command that has not succeeded yet', 
   await old.awaitCommands({ address })
   writeFileSync(join(folder, 'works'), '')
   const next = newHolder()
-  await next.start({ config, held: inherited })
+  t.match(await next.start({ config, held: inherited }), { addresses: [{ isUnconfirmed: true }] })
   await next.awaitCommands({ address })
   t.ok(existsSync(join(folder, 'take')))
   await next.stop()

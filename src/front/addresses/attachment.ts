@@ -18,7 +18,7 @@ export interface Attachment {
   /** Makes it this machine's, and tells the network. Also for an address that is here already. */
   take(): void | Promise<void>
   /** A replaced process has taken it. */
-  inherit(): void
+  inherit(state: Pick<Attachment, 'isUnconfirmed' | 'isInDoubt'>): void
   release(): void | Promise<void>
   /** Resolves when no `take` or `release` is running. */
   awaitCommands(): void | Promise<void>

@@ -104,8 +104,9 @@ export class ByCommand implements Attachment {
     return this.#failure?.why
   }
 
-  inherit(): void {
-    this.#state = 'here'
+  inherit({ isUnconfirmed = false, isInDoubt = false } = {}): void {
+    if (isInDoubt) this.#state = 'doubtful'
+    else this.#state = isUnconfirmed ? 'taking' : 'here'
     this.#isKnown = true
   }
 

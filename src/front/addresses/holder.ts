@@ -128,7 +128,7 @@ export class Holder {
       this.#configure(config)
       // The very first advert has to claim them, or else another front takes them.
       this.#core.inherit(held, performance.now())
-      for (const { address } of held) this.#attached.get(address)?.attachment.inherit()
+      for (const each of held) this.#attached.get(each.address)?.attachment.inherit(each)
       await this.#adverts.start()
       const tickMs = Math.min(TICK_MS_MAX, this.#setup.times.advertMs / 2)
       this.#timer = setInterval(() => this.#step(), tickMs)
@@ -192,10 +192,11 @@ export class Holder {
     pause: async (): Promise<Held> => {
       for (const { attachment } of this.#attached.values()) attachment.extend(REPLACE_MS)
       await this.#end({ ...this.#core.advert(), pauseMs: REPLACE_MS })
-      return this.#core.held(performance.now()).map((each) => ({
-        ...each,
-        isUnconfirmed: this.#attached.get(each.address)?.attachment.isUnconfirmed === true,
-      }))
+      return this.#core.held(performance.now()).map((each) => {
+        const { attachment } = this.#attached.get(each.address)!
+        const { isUnconfirmed = false, isInDoubt = false } = attachment
+        return { ...each, isUnconfirmed, isInDoubt }
+      })
     },
     stop: async (): Promise<void> => {
       for (const { address } of this.#core.held(0))

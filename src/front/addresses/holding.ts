@@ -81,6 +81,8 @@ export type Held = readonly {
   heldMs: number
   /** The command that takes the address is running or has failed, so the new process repeats it. */
   isUnconfirmed?: boolean
+  /** An earlier command of the same claim has succeeded. */
+  isInDoubt?: boolean
 }[]
 
 const NEVER = Number.POSITIVE_INFINITY
