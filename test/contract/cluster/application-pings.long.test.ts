@@ -68,13 +68,7 @@ t.test("the application sees a client's ping, which gets one pong", async (t) =>
   t.same(pongs, ['c'])
 })
 
-t.test('a flood of pongs does not reach the application', async (t) => {
-  const { socket, messages, echo } = await connect('/app')
-  for (let i = 0; i < 20_000; i++) socket.pong('flood')
-  await echo('after')
-  t.ok(messages.length < 2_000, `${messages.length} have passed`)
-})
-
+// The flood of the next test counts under the same limit.
 t.test('pings do not pile up at the front', async (t) => {
   const { socket, echo } = await connect('/app', { autoPong: false })
   socket.send('pings 20000')
@@ -84,6 +78,13 @@ t.test('pings do not pile up at the front', async (t) => {
     return metrics.includes('limit="fixed.pings"')
   })
   t.equal(socket.readyState, WebSocket.OPEN)
+})
+
+t.test('a flood of pongs does not reach the application', async (t) => {
+  const { socket, messages, echo } = await connect('/app')
+  for (let i = 0; i < 20_000; i++) socket.pong('flood')
+  await echo('after')
+  t.ok(messages.length < 2_000, `${messages.length} have passed`)
 })
 
 t.test('a listener that throws disturbs no other client', async (t) => {

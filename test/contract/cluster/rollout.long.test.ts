@@ -113,7 +113,8 @@ t.test('a task that loads nowhere is not tried everywhere each time', async (t) 
   await until('so does the front', async () =>
     /TASK_FAILED/.test(await ask(`${cluster.url}/nowhere`)),
   )
-  const attempts = (): number => cluster.logs().split('module of its task does not load').length
+  const attempts = (): number =>
+    cluster.logs(10_000).split('module of its task does not load').length
   const before = attempts()
   const headers = new Set<string>()
   for (let i = 0; i < 30; i++) {

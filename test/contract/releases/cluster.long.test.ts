@@ -48,7 +48,7 @@ routes:
   - { path: /hello, task: ../hello.js }
   - { path: /static/*, files: ../public }
 ${more}
-${stringify(withHeuristics('none'))}`
+${stringify(withHeuristics('none', { move: { fenceTimeoutMs: 10_000 } }))}`
 
 /** The worker reads a file of its release at each request. */
 const code = (name: string, { members = '', fetch = '' } = {}) => ({

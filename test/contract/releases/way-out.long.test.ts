@@ -38,7 +38,7 @@ routes:
   - { path: /hello, task: ../hello.js }
   - { path: /page.txt, file: ../public/page.txt }
 ${routes}
-${stringify(withHeuristics('none'))}`
+${stringify(withHeuristics('none', { move: { fenceTimeoutMs: 10_000 } }))}`
 
 const ENTERED = join(fleet.root, 'entered')
 const OUTAGE = join(fleet.root, 'outage')
@@ -170,7 +170,7 @@ await step('a new page is tried with its new code, and both are undone together'
     'config/aries.yaml': config(`  - { path: /search, task: ../hello.js }
   - { path: /dead, upstreams: [${CLOSED_URL}] }`),
   })
-  const running = fleet.begin('push', '--trial', '8s')
+  const running = fleet.begin('push', '--trial', '20s')
   const stopDead = watch(web, ['/dead', '/dead', '/dead'], 20)
   await until(
     'the push ends',

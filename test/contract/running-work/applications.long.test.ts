@@ -41,7 +41,7 @@ let workers
 export const server = createServer(async (request, response) => {
   workers = contextOf(request).workers
   const query = new URL(request.url, 'http://host').searchParams
-  if (query.has('exits')) setTimeout(() => process.exit(1), 10)
+  if (query.has('exits')) void wait('crash').then(() => process.exit(1))
   if (query.has('reads')) await text(request)
   if (query.has('streams')) response.write('first,')
   if (query.has('gate')) await wait(query.get('gate'))
@@ -165,6 +165,7 @@ t.test('a trial restarts an application at most twice', async (t) => {
 
 t.test('an application that exits starts again', async (t) => {
   const old = await pidOf('site', 'exits')
+  app.open('crash')
   await app.noted(`${old} exits`)
   const next = await eventually('it serves', async () => Number(await pidOf('site')) || undefined)
   t.not(String(next), old)
@@ -198,7 +199,7 @@ t.test('with `stop-first`, the old copy has ended before the new copy loads', as
   const deploy = command(cluster, 'drain', node)
   await prints(deploy, /responses of editor\/all/)
   const upload = request(urlOf('editor', 'reads'), { method: 'POST' })
-  upload.write('first,')
+  await new Promise((sent) => upload.write('first,', sent))
   // The upload has then reached the host, too.
   t.equal(await pidOf('editor'), old)
   app.open('editor')

@@ -130,7 +130,11 @@ t.test('in edition 2', async (t) => {
 
   await t.test('a drain ends when a stop would cut nothing', async (t) => {
     await cluster.post('/api/nodes/n2/drain')
-    // The fronts hear of it a moment later.
+    await until('the front knows of the drain', async () => {
+      const { members } = await cluster.get('/api/cluster')
+      return members.some(({ id, draining }) => id === 'n2' && draining)
+    })
+    // Its shards hear of it a moment later.
     await until('tasks run on n1', async () => {
       const nodes = Array.from({ length: 10 }, () => app.task('export').run((ctx) => ctx.node))
       return (await Promise.all(nodes)).every((node) => node === 'n1')
