@@ -134,6 +134,8 @@ export function chooseTests(releases: readonly Release[]): OldTest[] {
       .filter((file) => textOf(ROOT, file).includes(REBALANCING))
       .map(stemOf),
   )
+  // Up to 0.7.0, this test waits for rebalancing to fill a node, and saturated nodes move no idle workers.
+  rebalancing.add('planned')
   const tests = releases.flatMap((release) => {
     const { folder, version } = release
     return blackBoxTests(release).flatMap(({ file, used, borrowed }) => {
