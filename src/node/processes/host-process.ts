@@ -247,7 +247,7 @@ export class HostProcess extends ServerProcess<HostMethods> {
     })
   }
 
-  protected get reportedResponses(): number {
+  get reportedResponses(): number {
     return this.stats.responses
   }
 

@@ -89,7 +89,7 @@ export class PoolProcess extends ServerProcess<PoolMethods> {
     this.tell('declare', { tasks })
   }
 
-  protected get reportedResponses(): number {
+  get reportedResponses(): number {
     return this.stats.requests
   }
 }

@@ -101,13 +101,14 @@ export class RunningWork {
     return [...this.#deps.hosts.all, ...this.#deps.pools.all]
   }
 
-  /** `ifSilent`: the count of a process that does not answer. */
+  /** A process that does not answer counts with the responses of its last report, and at least with `silentMin`. */
   async #ask(
     query: ResponseQuery,
     processes: readonly (HostProcess | PoolProcess)[],
-    ifSilent: number,
+    silentMin: number,
   ): Promise<number> {
-    const counts = await Promise.all(processes.map((process) => process.responses(query)))
-    return counts.reduce((sum: number, count = ifSilent) => sum + count, 0)
+    const countOf = async (process: HostProcess | PoolProcess): Promise<number> =>
+      (await process.responses(query)) ?? Math.max(process.reportedResponses, silentMin)
+    return (await Promise.all(processes.map(countOf))).reduce((sum, count) => sum + count, 0)
   }
 }

@@ -1,7 +1,7 @@
 /** Running responses of workers and tasks finish through deploys, moves, drains and restarts. */
 import t from 'tap'
 import { Scripted, wait } from '../../helpers/scripted.ts'
-import { type Remote, ScriptedCluster } from '../../helpers/scripted-cluster.ts'
+import { eventually, type Remote, ScriptedCluster } from '../../helpers/scripted-cluster.ts'
 import { until } from '../../helpers/until.ts'
 import { begin, command, cutResponses, prints } from './answers.ts'
 
@@ -204,6 +204,24 @@ t.test('at the limit, clients get an error, and the cut is counted', async (t) =
   const restart = await command(app.cluster, 'restart', (await chat.info()).node).ended
   t.match(restart, { code: 0, stderr: /warning: n\d has cut 1 running response;/ })
   t.equal(await atRestart.ended, 'cut')
+
+  await t.test('also in a process that stalls at that moment', async (t) => {
+    for (const id of app.cluster.nodeIds) await app.cluster.post(`/api/nodes/${id}/undrain`)
+    const stalled = await answerOf(app.task('export'), 'never')
+    const busy = await eventually('a node shows the task', async () => {
+      for (const id of app.cluster.nodeIds) {
+        const metrics = await (await fetch(`${app.cluster.adminUrl(id)}/metrics`)).text()
+        if (/^aries_node_requests\{.*process="pool".*\} 1$/m.test(metrics)) return id
+      }
+      return undefined
+    })
+    const { pid } = await app.process('pool', busy)
+    process.kill(pid, 'SIGSTOP')
+    const drain = await command(app.cluster, 'drain', busy).ended
+    process.kill(pid, 'SIGCONT')
+    t.match(drain, { code: 1, stdout: new RegExp(`${busy} has cut 1 running response;`) })
+    t.equal(await stalled.ended, 'cut')
+  })
 })
 
 t.test('without the limit, nothing waits, and the commands say what that costs', async (t) => {
