@@ -8,6 +8,8 @@ import { adminAddressOf } from './text.ts'
 
 const CONNECT_TIMEOUT_MS = 500
 const TIMEOUT_MS = 2_000
+/** Nobody waits for a report of cuts, and its receiver may be busy with its start. */
+const REPORT_TIMEOUT_MS = 30_000
 const ANSWER_BYTES_MAX = 16 * 1024 * 1024
 
 /** Fronts have no data port, so their admin ports are asked. Those that do not answer in time are left out. */
@@ -16,7 +18,7 @@ export async function askFronts(
   terms: AdminTerms,
   self: FrontInfo | undefined,
 ): Promise<FrontInfo[]> {
-  const agent = agentOf(terms)
+  const agent = agentOf(terms, CONNECT_TIMEOUT_MS)
   const [token] = adminTokens(terms.keys)
   const others = view
     .cluster()
@@ -35,7 +37,7 @@ export async function sendCutResponses(
   terms: AdminTerms,
   count: number,
 ): Promise<void> {
-  const agent = agentOf(terms)
+  const agent = agentOf(terms, REPORT_TIMEOUT_MS)
   const [token] = adminTokens(terms.keys)
   try {
     await agent.request({
@@ -44,16 +46,16 @@ export async function sendCutResponses(
       method: 'POST',
       headers: { ...headersFor(front, token), 'content-type': 'application/json' },
       body: JSON.stringify({ count }),
-      signal: AbortSignal.timeout(TIMEOUT_MS),
+      signal: AbortSignal.timeout(REPORT_TIMEOUT_MS),
     })
   } finally {
     void agent.destroy()
   }
 }
 
-function agentOf(terms: AdminTerms): InstanceType<typeof Agent> {
+function agentOf(terms: AdminTerms, connectTimeoutMs: number): InstanceType<typeof Agent> {
   return new Agent({
-    connect: adminConnector(() => terms, CONNECT_TIMEOUT_MS),
+    connect: adminConnector(() => terms, connectTimeoutMs),
     allowH2: false,
     maxResponseSize: ANSWER_BYTES_MAX,
   })

@@ -408,7 +408,9 @@ class RunningFront implements Running {
         total: () => this.#front.stats().responsesCut,
         send: async (count) => {
           const { sendCutResponses } = await import('../admin/ask-fronts.ts')
-          await sendCutResponses({ id: entry.id, address }, config, count)
+          const sent = sendCutResponses({ id: entry.id, address }, config, count)
+          // A report that nobody receives must not delay the new start of a front that has crashed.
+          await Promise.race(by.keeper ? [sent, by.keeper.ended] : [sent])
         },
       },
       this.#front.retire(),

@@ -9,20 +9,22 @@ interface CutReportsDeps {
   readonly send: (count: number) => Promise<void>
 }
 
-/** Reports the cuts until `retired` resolves. */
+/** Reports the cuts until `retired` resolves. Resolves when all reports have arrived or failed. */
 export async function reportCuts(
   { total, send }: CutReportsDeps,
   retired: Promise<void>,
 ): Promise<void> {
   let reported = total()
-  const report = async (): Promise<void> => {
+  let sent: Promise<unknown> = Promise.resolve()
+  const report = (): void => {
     const count = total() - reported
     if (count <= 0) return
     reported += count
     // The log has the cuts, too. A second attempt could count them twice.
-    await send(count).catch(() => {})
+    sent = Promise.allSettled([sent, send(count)])
   }
   const timer = setInterval(report, INTERVAL_MS)
   await retired.finally(() => clearInterval(timer))
-  await report()
+  report()
+  await sent
 }
