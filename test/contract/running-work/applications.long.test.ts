@@ -198,9 +198,11 @@ t.test('with `stop-first`, the old copy has ended before the new copy loads', as
   const early = await begin(urlOf('editor', 'streams&gate=editor'))
   const deploy = command(cluster, 'drain', node)
   await prints(deploy, /responses of editor\/all/)
-  const upload = request(urlOf('editor', 'reads'), { method: 'POST' })
-  await new Promise((sent) => upload.write('first,', sent))
-  // The upload has then reached the host, too.
+  // The host sends `100 Continue` when it begins to read the upload.
+  const headers = { expect: '100-continue' }
+  const upload = request(urlOf('editor', 'reads'), { method: 'POST', headers })
+  await once(upload, 'continue')
+  upload.write('first,')
   t.equal(await pidOf('editor'), old)
   app.open('editor')
   t.equal(await early.ended, `first,${old}`)
