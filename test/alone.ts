@@ -3,7 +3,8 @@ import { existsSync, readFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 
 /** Such clusters take half a second of silence for a failure, or act on the load of the whole machine. */
-const MARK = /times: 'production'|gossip: \{ preset: 'local'|heuristics: '(rebalancing|sickness)'/
+const MARK =
+  /times: 'production'|gossip: \{ preset: 'local'|heuristics: '(rebalancing|sickness|all)'/
 /** A module that a file imports, or starts as a program. */
 const MODULE = /'(\.\.?\/[\w./-]+\.ts)'/g
 

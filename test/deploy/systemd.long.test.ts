@@ -6,6 +6,7 @@ import t from 'tap'
 import { startAries } from '../helpers/aries.ts'
 import { TestCluster } from '../helpers/cluster.ts'
 import { configFolder } from '../helpers/config-folder.ts'
+import { makePatient } from '../helpers/make-patient.ts'
 import { freePorts } from '../helpers/ports.ts'
 import { until } from '../helpers/until.ts'
 import { STOP_MS } from './stop-times.ts'
@@ -95,6 +96,7 @@ fronts: [{ id: f1, host: 127.0.0.1, gossip: ${others[0]}, admin: ${others[1]} }]
 nodes: [{ id: n1, host: 127.0.0.1, gossip: ${gossip}, data: ${data}, admin: ${admin} }]
 `,
   })
+  makePatient(config)
   // In place of the tool, asks the member at the moment when it says that it is ready.
   const tool = `#!${process.execPath}
 fetch(process.env.ASKED).then(({ status }) =>

@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import type { Test } from 'tap'
 import { cleanEnv, MAIN } from './aries.ts'
+import { makePatient } from './make-patient.ts'
 import { freePort } from './ports.ts'
 import { until } from './until.ts'
 
@@ -69,12 +70,14 @@ export interface Dev {
   stderr: string
 }
 
+/** A `config` in YAML is made patient first. */
 export function startDev(
   t: Test,
   config: string,
   cwd = ROOT,
   env: Record<string, string> = {},
 ): Dev {
+  if (config.endsWith('.yaml')) makePatient(config)
   const child = spawn(process.execPath, [MAIN, 'dev', '--config', config], {
     cwd,
     env: cleanEnv(env),

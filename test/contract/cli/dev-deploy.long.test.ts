@@ -1,10 +1,8 @@
-import { appendFileSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import t from 'tap'
-import { stringify } from 'yaml'
 import { askAdmin } from '../../helpers/admin.ts'
 import { aries } from '../../helpers/aries.ts'
-import { PATIENT_GOSSIP, PATIENT_MOVES, withHeuristics } from '../../helpers/cluster.ts'
 import { DEV_TIMEOUT_MS, devFolder, ROOT, startDev, untilReady } from '../../helpers/dev-process.ts'
 import { freePorts } from '../../helpers/ports.ts'
 import { until } from '../../helpers/until.ts'
@@ -70,8 +68,6 @@ t.test('all nodes keep the code of the start when the first deploy is refused', 
   const { folder, config, ports } = await devFolder(t, modules, {
     code: { 'counter.ts': counter('one') },
   })
-  const patient = { gossip: PATIENT_GOSSIP, move: PATIENT_MOVES }
-  appendFileSync(config, stringify(withHeuristics('none', patient)))
   const [gossip, data, admin] = await freePorts(3)
   const map = join(folder, 'config/cluster.yaml')
   const n2 = `{ id: n2, host: 127.0.0.1, gossip: ${gossip}, data: ${data}, admin: ${admin} }`

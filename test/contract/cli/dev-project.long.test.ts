@@ -47,6 +47,7 @@ t.test('a saved file of a project is deployed, and its WebSockets stay open', as
   })
   t.teardown(() => rmSync(folder, { recursive: true, force: true }))
   const file = join(folder, 'wrangler.json')
+  // Without an aries.yaml, the cluster has `times: 'production'`, so this file runs alone.
   const dev = startDev(t, file)
   await untilReady(dev)
   t.match(dev.stderr, `another program has port ${taken}`)

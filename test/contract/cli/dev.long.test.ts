@@ -5,6 +5,7 @@ import t from 'tap'
 import { aries } from '../../helpers/aries.ts'
 import { DEV_TIMEOUT_MS, devFolder, ROOT, startDev, untilReady } from '../../helpers/dev-process.ts'
 import { isAlive } from '../../helpers/exit.ts'
+import { makePatient } from '../../helpers/make-patient.ts'
 import { until } from '../../helpers/until.ts'
 
 /** Process ids of every process that runs with `config`, but for `aries dev` itself. */
@@ -137,6 +138,7 @@ t.test('starts again after a failure in its own process', async (t) => {
 t.test('a front serves upstreams while the map has no node', async (t) => {
   const { folder, config, ports } = await devFolder(t)
   const map = join(folder, 'config/cluster.yaml')
+  makePatient(config)
   const withNode = { map: readFileSync(map, 'utf8'), config: readFileSync(config, 'utf8') }
   const nodeless = {
     map: withNode.map.replace(/nodes:\n.*\n/, ''),

@@ -3,6 +3,7 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import t from 'tap'
 import { aries, startAries } from '../../helpers/aries.ts'
+import { makePatient } from '../../helpers/make-patient.ts'
 import { freePorts } from '../../helpers/ports.ts'
 import { until } from '../../helpers/until.ts'
 
@@ -31,6 +32,7 @@ t.test('check and the members name an environment that the file does not have', 
 })
 
 t.test('dev serves the environment, and leaves a dead node with --no-restart', async (t) => {
+  makePatient(join(cwd, 'config/aries.yaml'))
   const dev = startAries(['dev', '--env', 'live', '--no-restart'], { cwd })
   t.teardown(async () => {
     dev.kill('SIGTERM')

@@ -35,7 +35,7 @@ t.test('macOS: the demo serves, moves a worker and survives a kill', async (t) =
   const dev = startDev(t, join(folder, 'config/aries.yaml'), ROOT, AS_MACOS)
   await untilReady(dev)
   const url = `http://127.0.0.1:${ports.get('8080')}`
-  // The demo has the time limits of production, so on a busy machine a node may be out for a moment.
+  // After the kill, the worker has no owner for a moment.
   const served = async (path: string, method = 'GET'): Promise<string> => {
     let text = ''
     const isServed = async (): Promise<boolean> => {

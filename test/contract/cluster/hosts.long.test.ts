@@ -150,6 +150,7 @@ t.test('`auto` adds hosts under load, joins partners, and retires hosts at rest'
   const app = await ScriptedCluster.start(t, {
     workers: { game: Scripted },
     env: () => withCores(3),
+    heuristics: 'rebalancing',
     config: {
       host: { processes: 'auto', sleepAfterMs: 0 },
       pool: { threads: 1 },

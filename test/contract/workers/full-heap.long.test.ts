@@ -11,6 +11,7 @@ const HEAP_MB = 128
 function start(t: Test, nodes: number, rebalanceIntervalMs = 200): Promise<ScriptedCluster> {
   return ScriptedCluster.start(t, {
     nodes,
+    heuristics: 'rebalancing',
     workers: { awake: Scripted, drowsy: Scripted, brief: Scripted },
     config: {
       host: { memoryMb: HEAP_MB, sleepAfterMs: 3_600_000 },
