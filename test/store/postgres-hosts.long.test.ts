@@ -4,6 +4,7 @@ import { rmSync } from 'node:fs'
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net'
 import { join } from 'node:path'
 import t from 'tap'
+import { createLogger } from '../../src/base/log.ts'
 import { openStore } from '../../src/store/drivers/open.ts'
 import { log } from '../helpers/log.ts'
 import { administer, startPostgres } from '../helpers/postgres.ts'
@@ -41,6 +42,14 @@ t.test('finds the primary server among several hosts', async (t) => {
   const there = await openStore({ log }, b.url)
   t.same(await stateOf(there, id), { v: 'at b' })
   await there.close()
+
+  const warnings: string[] = []
+  const write = (line: string): void => void warnings.push(line)
+  const loud = createLogger({ role: 'node', id: 'test' }, 'warn', { write })
+  const later = await openStore({ log: loud }, a.url.replace(hostA, `${hostA},${hostB}`))
+  t.same(await stateOf(later, id), { v: 'at b' })
+  await later.close()
+  t.same(warnings, [], 'a process that starts after a failover reports no outage')
 })
 
 t.test('calls leave a silent primary when its standby is promoted', async (t) => {

@@ -34,15 +34,18 @@ export interface Server {
 /** The name of a file of the write-ahead log begins with the timeline, in eight hexadecimal digits. */
 const TIMELINE = 'SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8) AS timeline'
 
+/** The server answers, but takes no writes. */
+export class NotPrimary extends Error {}
+
 /** The server of a new connection. Rejects if it is not a primary that takes writes. */
 export async function primaryOf(connector: Connector, client: pg.Client): Promise<Server> {
   const { needsReadWrite, urls } = connector.options
   const { standby, read_only, started } =
     (await unlessWithheld(rowOf(client, SERVER))) ?? (await rowOf(client, SERVER_BY_SETTINGS))
   // After a failover, the host name may lead to the old server for a while.
-  if (standby) throw new Error('the server is a standby, and Aries needs the primary')
+  if (standby) throw new NotPrimary('the server is a standby, and Aries needs the primary')
   if (needsReadWrite && read_only)
-    throw new Error('the server is read-only, and Aries needs to write')
+    throw new NotPrimary('the server is read-only, and Aries needs to write')
   // Some rented servers do not have these functions.
   const result = urls.length > 1 ? await client.query(TIMELINE).catch(() => undefined) : undefined
   const timeline = Number.parseInt(result?.rows[0].timeline, 16)

@@ -6,7 +6,7 @@ import { StoreAway, StoreRefusal } from '../../common.ts'
 import type { Connector } from './connector.ts'
 import { isCancelledWait, waitForStandby } from './durable.ts'
 import { isOfPooler, poolerAdvice } from './pooler.ts'
-import { PrimarySearch, primaryOf, type Server } from './primary-search.ts'
+import { NotPrimary, PrimarySearch, primaryOf, type Server } from './primary-search.ts'
 import { applySettings } from './settings.ts'
 import { CONNECTIONS_KEPT } from './url.ts'
 
@@ -209,6 +209,7 @@ export class Session {
     const startMs = performance.now()
     const formerServer = this.#formerServer
     let hasFollowed = false
+    let untriedHosts = this.#hasWorked ? 0 : this.#connector.options.urls.length - 1
     let repeated = false
     let unknownSinceMs: number | undefined
     for (let pauseMs = BACKOFF_MIN_MS; ; pauseMs = Math.min(pauseMs * 2, BACKOFF_MAX_MS)) {
@@ -238,6 +239,8 @@ export class Session {
           hasFollowed = true
           continue
         }
+        // A new process begins with the first host, which is the standby after a failover. That is no outage.
+        if (error instanceof NotPrimary && untriedHosts-- > 0) continue
         let sinceMs = failure === 'rolled-back' ? startMs : this.#markUnreachable(error)
         if (failure === 'unknown') {
           // A statement that always breaks its connection must end, although other calls get answers.
