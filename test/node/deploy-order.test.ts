@@ -1,3 +1,4 @@
+import { setImmediate as tick } from 'node:timers/promises'
 import t from 'tap'
 import type { WorkerId } from '../../src/base/identity.ts'
 import { DeployMoves, Stop } from '../../src/node/deploy/deploy-moves.ts'
@@ -7,6 +8,7 @@ import { OpenWorkers } from '../../src/node/processes/open-workers.ts'
 const workers = { get: () => undefined, isBusy: (name: string) => name === 'order/busy' }
 const hostOf = (generation: number) => ({ generation, port: 1, workers }) as unknown as HostProcess
 const [OLD, NEW] = [hostOf(1), hostOf(2)]
+const hosts = { siblings: (host: HostProcess) => [host], successor: () => NEW }
 
 /** The keys of the workers in the order of their moves. */
 async function orderOf(run: (moves: DeployMoves) => Promise<unknown>): Promise<string[]> {
@@ -18,7 +20,6 @@ async function orderOf(run: (moves: DeployMoves) => Promise<unknown>): Promise<s
     open.opened(host, id, 2)
   }
   const mover = { moveInto, isMoving: () => false, closeUndeclared: () => false }
-  const hosts = { siblings: (host: HostProcess) => [host], successor: () => NEW }
   const init = { concurrency: () => 1, isHurried: () => false, mayWait: () => false }
   await run(new DeployMoves({ open, mover, hosts } as never, init))
   return moved
@@ -27,4 +28,24 @@ async function orderOf(run: (moves: DeployMoves) => Promise<unknown>): Promise<s
 t.test('workers in use get the other code before idle workers', async (t) => {
   t.same(await orderOf((moves) => moves.all(NEW, new Stop())), ['busy', 'newer', 'older'])
   t.same(await orderOf((moves) => moves.these(moves.old(2), NEW)), ['busy', 'older', 'newer'])
+})
+
+t.test('a rollback moves more workers at once only for those with a long turn', async (t) => {
+  const figures = (name: string) => (name.includes('hung') ? { cannotMove: 'a long turn' } : {})
+  const old = { ...OLD, workers: { ...workers, get: figures } } as unknown as HostProcess
+  const open = new OpenWorkers()
+  const keys = ['hung1', 'hung2', 'hung3', ...Array.from({ length: 100 }, (_, i) => `idle${i}`)]
+  for (const key of keys) open.opened(old, { class: 'order', key }, 1)
+  let [running, most] = [0, 0]
+  const moveInto = async (host: HostProcess, id: WorkerId): Promise<void> => {
+    most = Math.max(most, ++running)
+    await tick()
+    running--
+    open.opened(host, id, 2)
+  }
+  const mover = { moveInto, isMoving: () => false, closeUndeclared: () => false }
+  const init = { concurrency: () => 8, isHurried: () => true, mayWait: () => false }
+  const moves = new DeployMoves({ open, mover, hosts } as never, init)
+  t.equal(await moves.all(NEW, new Stop()), keys.length)
+  t.equal(most, 8 + 3)
 })

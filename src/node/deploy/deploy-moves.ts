@@ -198,11 +198,12 @@ export class DeployMoves {
     return hosts.successor(id, host!)
   }
 
-  /** A move that waits for a long turn does no work meanwhile. With few at a time, hung code would keep a fix out for hours. */
+  /**
+   * A move that waits for a long turn does no work meanwhile. With few at a time, hung code would keep a fix out for hours.
+   * Other moves get no further places, because on a busy machine they would all miss their time limits.
+   */
   #concurrencyOf(workers: readonly OpenEntry[]): number {
-    const { concurrency, isHurried } = this.#init
-    if (workers.some(({ host }) => isHurried(host))) return URGENT_CONCURRENCY
-    return Math.min(URGENT_CONCURRENCY, concurrency() + workers.filter(hasToWait).length)
+    return Math.min(URGENT_CONCURRENCY, this.#init.concurrency() + workers.filter(hasToWait).length)
   }
 
   async #loadApplication(worker: OpenEntry, host: HostProcess, stop: Stop): Promise<void> {
