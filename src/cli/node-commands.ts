@@ -76,8 +76,8 @@ export async function drain(id: string, options: ReadOptions & { force?: true })
       return isDrained(report) ? EXIT.ok : EXIT.failed
     }
     if (!options.json && !cancelSignal.aborted) printReport(report)
-    const { left, jobs, hasTimedOut, isCancelled } = report
-    const hasFailed = left.length > 0 || jobs.length > 0 || hasTimedOut || isCancelled
+    const { left, jobs, hasTimedOut, isBlocked, isCancelled } = report
+    const hasFailed = left.length > 0 || jobs.length > 0 || hasTimedOut || isBlocked || isCancelled
     return hasFailed ? EXIT.failed : EXIT.ok
   })
 }
@@ -143,7 +143,9 @@ function printReport(report: DrainReport): void {
     print(
       `  a stop may cut ${count(report.responses, 'response')} that it still sends; with \`finishTimeoutMs\` or \`edition: 2\`, a drain and a stop wait for responses`,
     )
-  } else if (report.left.length === 0 && report.jobs.length === 0)
+  } else if (report.isBlocked)
+    print('  one of its processes does not answer, so a stop may cut the responses of that process')
+  else if (report.left.length === 0 && report.jobs.length === 0)
     print('  its process can be stopped; `aries undrain` puts it back into use')
 }
 

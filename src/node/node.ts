@@ -177,7 +177,9 @@ export class Node {
     const report = await this.#moveOff()
     const movedMs = clock.nowMs()
     const isWanted = (): boolean => admission.draining
-    if (report.left.length === 0) await runningWork.finish({ isEmpty: !this.isAlone, isWanted })
+    const isBlocked =
+      report.left.length === 0 &&
+      (await runningWork.finish({ isEmpty: !this.isAlone, isWanted })).isBlocked
     const ms = report.ms + Math.round(clock.nowMs() - movedMs)
     const mayFinish = this.#config.finishTimeoutMs !== undefined
     const responses = mayFinish ? 0 : await runningWork.count()
@@ -188,6 +190,7 @@ export class Node {
       ...(responses > 0 && { responses }),
       ...(cut > 0 && { cut }),
       ...(cut > 0 && mayFinish && { hasTimedOut: true }),
+      ...(isBlocked && { isBlocked }),
       ...(mayFinish && !isWanted() && { isCancelled: true }),
     }
   }

@@ -222,6 +222,8 @@ export interface DrainReport {
   readonly cut?: number
   /** They were cut although the drain has waited for them. */
   readonly hasTimedOut?: true
+  /** A process has not answered by the end of `finishTimeoutMs`, so its responses may still run. */
+  readonly isBlocked?: true
   /** With `finishTimeoutMs`: the node was put back into use meanwhile. */
   readonly isCancelled?: true
   readonly ms: number

@@ -269,12 +269,16 @@ export abstract class ServerProcess<Methods extends ChildMethods> extends Child<
   /** The number of running responses that the query selects. Undefined: the process does not answer. */
   async responses(query: ResponseQuery): Promise<number | undefined> {
     const late = sleep(this.#deps.world.clock, ANSWER_MS).then(() => undefined)
-    // Questions must not pile up in front of a blocked process. The order to cut comes only once, and must arrive.
-    const earlier = query.cuts ? undefined : this.#asking
-    if (earlier && (await Promise.race([earlier, late])) === undefined) return undefined
+    // Questions must not pile up in front of a blocked process.
+    if (this.#asking && (await Promise.race([this.#asking, late])) === undefined) return undefined
     const asking = this.#server.call('responses', query).catch(() => 0)
     this.#asking = asking
     return Promise.race([asking, late])
+  }
+
+  /** Resolves with the number of responses that the process has cut, however late that is. */
+  cutResponses(query: ResponseQuery): Promise<number> {
+    return this.#server.call('responses', { ...query, cuts: true }).catch(() => 0)
   }
 
   /** Kills the process, and counts its responses. `why` completes "were cut, because". */

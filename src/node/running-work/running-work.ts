@@ -12,6 +12,8 @@ import type { MoveWaits } from './move-waits.ts'
 /** What an old process gets without `finishTimeoutMs`. */
 export const GRACE_MS = 30_000
 const ROUND_MS = 200
+/** A process that has not cut its responses in this time is blocked. With less, a drain would miss the cuts of a busy process. */
+const CUT_MS = 5_000
 /** A busy site always has younger responses, and an operator need not hear of those. */
 const NOTABLE_MS = 1_000
 /** The time that is left is shown in such steps, because commands print each change. */
@@ -69,24 +71,30 @@ export class RunningWork {
   /** The number of long responses. `isOld`: only in processes that are about to end. */
   count({ isOld = false } = {}): Promise<number> {
     const processes = this.#processes.filter(({ retiring }) => retiring || !isOld)
-    return this.#ask({ ageMsMin: NOTABLE_MS, exceptCallsOf: this.#deps.node }, processes, 0)
+    const query = { ageMsMin: NOTABLE_MS, exceptCallsOf: this.#deps.node }
+    // A report also counts short requests and event streams, so it only says that something may be running.
+    return this.#ask(query, processes, ({ reportedResponses }) => Math.min(1, reportedResponses))
   }
 
-  /** Resolves when a stop would cut nothing. Cuts what still runs after `finishTimeoutMs`. Without that, waits for nothing. */
-  async finish({ isEmpty, isWanted }: FinishTerms): Promise<void> {
+  /**
+   * Resolves when a stop would cut nothing. Cuts what still runs after `finishTimeoutMs`. Without that, waits for nothing.
+   * `isBlocked`: a process has not carried out the cut.
+   */
+  async finish({ isEmpty, isWanted }: FinishTerms): Promise<{ isBlocked: boolean }> {
     const { hosts, clock, finishTimeoutMs } = this.#deps
     const limitMs = finishTimeoutMs()
-    if (limitMs === undefined) return
+    let isBlocked = false
+    if (limitMs === undefined) return { isBlocked }
     const beganMs = clock.nowMs()
     while (isWanted()) {
       const ageMs = clock.nowMs() - beganMs
       const cuts = ageMs >= limitMs
-      const query = { ageMsMin: isEmpty ? 0 : ageMs, endsEventStreams: isEmpty, cuts }
+      const query = { ageMsMin: isEmpty ? 0 : ageMs, endsEventStreams: isEmpty }
       // A process that does not answer may be working on a response.
-      const count = await this.#ask(query, this.#processes, cuts ? 0 : 1)
-      if (cuts) this.onCut(count, `a drain or stop has waited ${limitMs} ms (finishTimeoutMs)`)
+      const count = cuts ? 0 : await this.#ask(query, this.#processes, () => 1)
+      if (cuts) isBlocked = !(await this.#cut(query, limitMs))
       const saving = hosts.all.filter((host) => host.retiring && hosts.applicationOf(host))
-      if (count > 0 && !cuts) {
+      if (count > 0) {
         const what = count === 1 ? '1 response' : `${count} responses`
         this.#waiting = { what, untilMs: beganMs + limitMs }
       } else if (saving.length > 0) {
@@ -95,20 +103,30 @@ export class RunningWork {
       await sleep(clock, ROUND_MS)
     }
     this.#waiting = undefined
+    return { isBlocked }
+  }
+
+  /** Resolves with false if a process takes too long. Its cuts are counted when it gets to them. */
+  #cut(query: ResponseQuery, limitMs: number): Promise<boolean> {
+    const why = `a drain or stop has waited ${limitMs} ms (finishTimeoutMs)`
+    const cuts = this.#processes.map(async (each) =>
+      this.onCut(await each.cutResponses(query), why),
+    )
+    const late = sleep(this.#deps.clock, CUT_MS).then(() => false)
+    return Promise.race([Promise.all(cuts).then(() => true), late])
   }
 
   get #processes(): (HostProcess | PoolProcess)[] {
     return [...this.#deps.hosts.all, ...this.#deps.pools.all]
   }
 
-  /** A process that does not answer counts with the responses of its last report, and at least with `silentMin`. */
+  /** `ifSilent`: the count of a process that does not answer. */
   async #ask(
     query: ResponseQuery,
     processes: readonly (HostProcess | PoolProcess)[],
-    silentMin: number,
+    ifSilent: (process: HostProcess | PoolProcess) => number,
   ): Promise<number> {
-    const countOf = async (process: HostProcess | PoolProcess): Promise<number> =>
-      (await process.responses(query)) ?? Math.max(process.reportedResponses, silentMin)
-    return (await Promise.all(processes.map(countOf))).reduce((sum, count) => sum + count, 0)
+    const counts = processes.map(async (each) => (await each.responses(query)) ?? ifSilent(each))
+    return (await Promise.all(counts)).reduce((sum, count) => sum + count, 0)
   }
 }

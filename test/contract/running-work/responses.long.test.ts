@@ -216,11 +216,15 @@ t.test('at the limit, clients get an error, and the cut is counted', async (t) =
       return undefined
     })
     const { pid } = await app.process('pool', busy)
+    const before = await cutResponses(app.cluster)
     process.kill(pid, 'SIGSTOP')
     const drain = await command(app.cluster, 'drain', busy).ended
     process.kill(pid, 'SIGCONT')
-    t.match(drain, { code: 1, stdout: new RegExp(`${busy} has cut 1 running response;`) })
+    t.match(drain, { code: 1, stdout: /one of its processes does not answer/ })
+    t.notMatch(drain.stdout, /can be stopped|has cut/)
     t.equal(await stalled.ended, 'cut')
+    const isCounted = async () => (await cutResponses(app.cluster)) === before + 1
+    await until('the metric counts it once', isCounted)
   })
 })
 
