@@ -8,7 +8,7 @@ import { adminAddressOf } from './text.ts'
 
 const CONNECT_TIMEOUT_MS = 500
 const TIMEOUT_MS = 2_000
-/** Nobody waits for a report of cuts, and its receiver may be busy with its start. */
+/** The receiver of a report of cuts may be busy with its start. */
 const REPORT_TIMEOUT_MS = 30_000
 const ANSWER_BYTES_MAX = 16 * 1024 * 1024
 

@@ -75,6 +75,8 @@ class RunningFront implements Running {
       })
     : undefined
   readonly #stopped = Promise.withResolvers<number>()
+  /** Resolves when the whole front stops or has crashed, after this process was replaced. */
+  readonly #ending = Promise.withResolvers<unknown>()
   /** Undefined while the map has none, and in a front that has joined. */
   #addresses: VirtualAddresses | undefined
   #addressChange: Promise<void> = Promise.resolve()
@@ -200,6 +202,7 @@ class RunningFront implements Running {
     await this.#replacing
     if (this.#replaced) {
       this.#log.info({ reason }, 'replaced front stops')
+      this.#ending.resolve(undefined)
       const { keeper, pid } = this.#replaced
       // The supervisor may signal an older process of this front, which forwards the signal to its successor.
       if (keeper) keeper.signal('SIGTERM')
@@ -408,10 +411,9 @@ class RunningFront implements Running {
         total: () => this.#front.stats().responsesCut,
         send: async (count) => {
           const { sendCutResponses } = await import('../admin/ask-fronts.ts')
-          const sent = sendCutResponses({ id: entry.id, address }, config, count)
-          // A report that nobody receives must not delay the new start of a front that has crashed.
-          await Promise.race(by.keeper ? [sent, by.keeper.ended] : [sent])
+          await sendCutResponses({ id: entry.id, address }, config, count)
         },
+        ending: Promise.race([this.#ending.promise, ...(by.keeper ? [by.keeper.ended] : [])]),
       },
       this.#front.retire(),
     )

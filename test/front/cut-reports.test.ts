@@ -3,6 +3,8 @@ import t from 'tap'
 import { reportCuts } from '../../src/front/handover/cut-reports.ts'
 import { until } from '../helpers/until.ts'
 
+const NEVER = new Promise<void>(() => {})
+
 t.test('a replaced front does not end while a report of its cuts is on the way', async (t) => {
   const [retired, received] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()]
   const events: string[] = []
@@ -12,7 +14,7 @@ t.test('a replaced front does not end while a report of its cuts is on the way',
     await received.promise
     events.push('has arrived')
   }
-  const ended = reportCuts({ total: () => total, send }, retired.promise).then(() =>
+  const ended = reportCuts({ total: () => total, send, ending: NEVER }, retired.promise).then(() =>
     events.push('ends'),
   )
   total = 2
@@ -22,4 +24,12 @@ t.test('a replaced front does not end while a report of its cuts is on the way',
   received.resolve()
   await ended
   t.strictSame(events, ['sends 2', 'has arrived', 'ends'])
+})
+
+t.test('a report that nobody receives does not keep a stopping front', async (t) => {
+  let total = 0
+  const deps = { total: () => total, send: () => NEVER, ending: Promise.resolve() }
+  const ended = reportCuts(deps, Promise.resolve())
+  total = 1
+  await t.resolves(ended)
 })
