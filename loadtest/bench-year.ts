@@ -152,6 +152,9 @@ async function playAll(options: Options, folder: string, plays: Play[], faults: 
     plays.push(played)
   }
   progress('looking for each write')
+  await clients.endLoad()
+  // A write that is only in the memory of its worker must not pass.
+  await cluster.crashNodes()
   faults.push(...(await clients.audit()))
 }
 

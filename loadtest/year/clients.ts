@@ -68,9 +68,12 @@ export class Clients {
     await Promise.all([during, ...this.#running.map(({ program }) => program.pause?.(during))])
   }
 
-  /** Ends the load, and resolves with the writes that are lost or doubled. */
-  async audit(): Promise<string[]> {
+  async endLoad(): Promise<void> {
     await Promise.all(this.#running.map(({ loop }) => loop.stop()))
+  }
+
+  /** Follows `endLoad`. Resolves with the writes that are lost or doubled. */
+  async audit(): Promise<string[]> {
     const faults = await Promise.all(this.#running.map(async ({ program }) => program.audit?.()))
     return faults.flatMap((each) => each ?? [])
   }

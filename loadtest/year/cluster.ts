@@ -126,6 +126,14 @@ export class Cluster {
     for (const id of membersOn(machine)) this.unitOf(id).start()
   }
 
+  /** Kills all nodes with their processes. Resolves when they are back. */
+  async crashNodes(): Promise<void> {
+    const units = MACHINES.map((machine) => this.unitOf(nodeBeside(machine)))
+    for (const unit of units) unit.cutPower()
+    for (const unit of units) unit.start()
+    await this.awaitWhole()
+  }
+
   machineOf(role: StoreRole): Promise<string> {
     return this.store.machineOf(role)
   }

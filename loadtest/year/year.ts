@@ -59,11 +59,13 @@ export interface Play {
   readonly harm: Partial<Record<ProgramName, Harm>>
 }
 
-/** The mean of the plays of an event. */
+/** The mean of the cases of an event. A case that was drawn twice weighs no more than the others. */
 export function meanOf(plays: readonly Play[], event: EventName, program: ProgramName): Harm {
   const own = plays.filter((play) => play.event === event)
+  const cases = Map.groupBy(own, ({ drawn }) => drawn)
+  const shareOf = ({ drawn }: Play): number => 1 / cases.size / cases.get(drawn)!.length
   const mean = (key: keyof Harm): number =>
-    own.reduce((sum, { harm }) => sum + (harm[program]?.[key] ?? 0) / own.length, 0)
+    own.reduce((sum, play) => sum + (play.harm[program]?.[key] ?? 0) * shareOf(play), 0)
   return { outageSeconds: mean('outageSeconds'), failed: mean('failed'), closed: mean('closed') }
 }
 

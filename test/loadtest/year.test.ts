@@ -24,6 +24,15 @@ t.test('the year weights the mean of each event, and shows the spread of the rou
   ])
 })
 
+t.test('a case that was drawn twice counts once', async (t) => {
+  const plays = [
+    play(1, 'crash', {}, 'host'),
+    play(1, 'crash', {}, 'host'),
+    play(1, 'crash', { rooms: harm(3) }, 'front'),
+  ]
+  t.strictSame(tableOf(plays, ['rooms'])[1], ['crash', '12', '1.5'])
+})
+
 t.test('a planned event may fail only the published exceptions', async (t) => {
   const all = { 'socket.io': harm(1, 1), streams: harm(1, 2), rooms: harm(1) }
   const counts = (event: Play['event'], drawn = ''): number =>
