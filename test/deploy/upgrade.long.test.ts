@@ -14,6 +14,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import t from 'tap'
 import { aries, inheritedEnv } from '../helpers/aries.ts'
+import { PATIENT, withHeuristics } from '../helpers/cluster.ts'
 import { ROOT } from '../helpers/dev-process.ts'
 import { exitOf } from '../helpers/exit.ts'
 import { startFront, type TestFront } from '../helpers/front.ts'
@@ -115,7 +116,7 @@ t.test(
     writeFileSync(at('path.mjs'), 'export default () => new Response(process.execPath)')
     const front = await startFront(
       t,
-      { routes: [{ path: '/*', task: at('path.mjs') }] },
+      { ...withHeuristics('none', PATIENT), routes: [{ path: '/*', task: at('path.mjs') }] },
       { hasAbsentNode: true },
     )
     const args = ['node', '--id', 'n1', '--config', front.configFile]

@@ -32,7 +32,7 @@ t.test('workers in use get the other code before idle workers', async (t) => {
 
 t.test('a rollback moves more workers at once only for those with a long turn', async (t) => {
   const figures = (name: string) => (name.includes('hung') ? { cannotMove: 'a long turn' } : {})
-  const old = { ...OLD, workers: { ...workers, get: figures } } as unknown as HostProcess
+  const old = { generation: 1, workers: { ...workers, get: figures } } as unknown as HostProcess
   const open = new OpenWorkers()
   const keys = ['hung1', 'hung2', 'hung3', ...Array.from({ length: 100 }, (_, i) => `idle${i}`)]
   for (const key of keys) open.opened(old, { class: 'order', key }, 1)

@@ -5,8 +5,8 @@ import t, { type Test } from 'tap'
 import { stringify } from 'yaml'
 import { askAdmin, type ClusterInfo, type NodeStatusInfo } from '../../helpers/admin.ts'
 import { aries, type RunningCommand, startAries } from '../../helpers/aries.ts'
-import { PATIENT_GOSSIP } from '../../helpers/cluster.ts'
 import { CONFIG, configFolder, MAP } from '../../helpers/config-folder.ts'
+import { makePatient } from '../../helpers/make-patient.ts'
 import { freePorts } from '../../helpers/ports.ts'
 import { serve } from '../../helpers/servers.ts'
 import { until } from '../../helpers/until.ts'
@@ -32,11 +32,11 @@ writeFileSync(
   stringify({
     listeners: [{ http: `${host}:${http}` }],
     routes: [{ path: '/counter/:key', worker: '../workers/counter.ts' }],
-    gossip: PATIENT_GOSSIP,
     front: { shards: 1 },
     host: { spare: false },
   }),
 )
+makePatient(config)
 // The system gives other tests lower ports, and takes those of connections below 61,000.
 const RANGE = [61_100, 61_199] as const
 writeFileSync(

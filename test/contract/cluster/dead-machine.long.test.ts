@@ -18,6 +18,7 @@ t.test(
   'a front does not wait for a silent node',
   { skip: !canMakeMachines() && 'needs network namespaces' },
   async (t) => {
+    // The verdict depends on the times of gossip, as with `times: 'production'`, so this file runs alone.
     const task = join(import.meta.dirname, '../../addresses/fixtures/ticks.ts')
     const config = {
       // The stalled request has to outlast the start of a node.

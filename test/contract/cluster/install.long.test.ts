@@ -34,6 +34,7 @@ t.test('members go on with their own files after another version was installed',
   const cluster = await TestCluster.start({
     nodes: 1,
     checkout,
+    heuristics: 'none',
     routes: [
       { path: '/shop/:key', worker: join(folder, 'shop.mjs') },
       { path: '/forks', task: join(folder, 'forks.mjs') },

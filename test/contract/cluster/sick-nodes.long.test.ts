@@ -20,6 +20,7 @@ const app = await ScriptedCluster.start(t, {
   nodes: NODES.length,
   store: `\${TEST_STORE:-${postgres.url}}`,
   env: (id) => ({ MACHINE: id, ...(id === 'n1' && { TEST_STORE: relay.url }) }),
+  heuristics: 'sickness',
   config: {
     sickMembers: 'warn',
     // The end of a lease must not be what frees the workers.

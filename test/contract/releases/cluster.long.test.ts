@@ -38,7 +38,7 @@ ${lines.join('\n')}
 
 const config = (more = '', store = `\${STORE}`): string => `store: ${store}
 gossip: { preset: lan }
-front: { shards: 1 }
+front: { shards: 1, shedLagMs: 1m, ownerTimeoutMs: 1m, connectTimeoutMs: 1m }
 host: { spare: false, leaseMs: 10s, requestTimeoutMs: 2m }
 pool: { threads: 1 }
 jobs: { folders: [../jobs] }

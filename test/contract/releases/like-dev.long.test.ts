@@ -25,7 +25,7 @@ function configure(settings: object, routes = ''): void {
   const text = `${stringify({ log: { level: 'info' }, ...settings })}
 store: sqlite:../data/aries.db
 gossip: { preset: lan }
-front: { shards: 1 }
+front: { shards: 1, shedLagMs: 1m, ownerTimeoutMs: 1m, connectTimeoutMs: 1m }
 host: { spare: false, leaseMs: 10s }
 pool: { threads: 1 }
 listeners: [{ http: "127.0.0.1:\${WEB}" }]

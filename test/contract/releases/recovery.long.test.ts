@@ -30,7 +30,7 @@ nodes: [{ id: n1, host: 127.0.0.1, gossip: ${ports[2]}, data: ${ports[3]}, admin
 `
 const config = (name: string, task = '../hello.js'): string => `gossip: { preset: lan }
 store: sqlite:${fleet.pathOn('a', 'aries.db')}
-front: { shards: 1 }
+front: { shards: 1, shedLagMs: 1m, ownerTimeoutMs: 1m, connectTimeoutMs: 1m }
 host: { spare: false, leaseMs: 10s, requestTimeoutMs: 2m }
 pool: { threads: 1 }
 listeners: [{ http: "127.0.0.1:\${WEB}" }]

@@ -29,7 +29,7 @@ nodes:
 /** No time limit of the old code ends within the test, so only a way that needs nothing of that code gets through. */
 const config = (routes = ''): string => `store: sqlite:${join(fleet.root, 'aries.db')}
 gossip: { preset: lan }
-front: { shards: 1 }
+front: { shards: 1, shedLagMs: 1m, ownerTimeoutMs: 1m, connectTimeoutMs: 1m }
 host: { spare: false, leaseMs: 10s, requestTimeoutMs: 20m }
 pool: { threads: 1 }
 listeners: [{ http: 127.0.0.1:${web} }]
