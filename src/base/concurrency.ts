@@ -15,7 +15,7 @@ export type StepAside = (wait: Promise<void>) => Promise<void>
 
 /** Like `workConcurrently`, for work that may have to wait for minutes. Other items pass it meanwhile. */
 export function workWithWaits<T>(
-  concurrency: number,
+  concurrency: () => number,
   next: () => T | undefined,
   work: (item: T, stepAside: StepAside) => Promise<void>,
 ): Promise<void> {
@@ -36,7 +36,7 @@ export function workWithWaits<T>(
     })
   }
   const fill = (): void => {
-    while (active < concurrency) {
+    while (active < concurrency()) {
       const goOn = returning.shift()
       const item = goOn ? undefined : next()
       if (!goOn && item === undefined) break

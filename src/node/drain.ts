@@ -97,7 +97,7 @@ export class Drain {
       else if (!isClosed) moved++
     }
     do {
-      await workWithWaits(this.#init.concurrency(), next, moveOff)
+      await workWithWaits(this.#init.concurrency, next, moveOff)
     } while (await this.#isMoreLeft(stuck, stillWanted))
     const left = [...stuck]
       .filter(([worker]) => this.#deps.open.has(parseWorkerId(worker)))

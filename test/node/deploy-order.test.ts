@@ -1,6 +1,7 @@
 import { setImmediate as tick } from 'node:timers/promises'
 import t from 'tap'
 import type { WorkerId } from '../../src/base/identity.ts'
+import { realWorld } from '../../src/base/world.ts'
 import { DeployMoves, Stop } from '../../src/node/deploy/deploy-moves.ts'
 import type { HostProcess } from '../../src/node/processes/host-process.ts'
 import { OpenWorkers } from '../../src/node/processes/open-workers.ts'
@@ -21,7 +22,7 @@ async function orderOf(run: (moves: DeployMoves) => Promise<unknown>): Promise<s
   }
   const mover = { moveInto, isMoving: () => false, closeUndeclared: () => false }
   const init = { concurrency: () => 1, isHurried: () => false, mayWait: () => false }
-  await run(new DeployMoves({ open, mover, hosts } as never, init))
+  await run(new DeployMoves({ open, mover, hosts, world: realWorld } as never, init))
   return moved
 }
 
@@ -30,22 +31,32 @@ t.test('workers in use get the other code before idle workers', async (t) => {
   t.same(await orderOf((moves) => moves.these(moves.old(2), NEW)), ['busy', 'older', 'newer'])
 })
 
-t.test('a rollback moves more workers at once only for those with a long turn', async (t) => {
-  const figures = (name: string) => (name.includes('hung') ? { cannotMove: 'a long turn' } : {})
-  const old = { generation: 1, workers: { ...workers, get: figures } } as unknown as HostProcess
+/** The most moves that a rollback of 100 workers runs at a time. Ten workers hang from the move with the number `hangsFrom` on. */
+async function mostMovesOf(hangsFrom: number): Promise<number> {
+  let [begun, running, most] = [0, 0, 0]
+  const figuresOf = (name: string) =>
+    begun >= hangsFrom && /\/\d$/.test(name)
+      ? { cannotMove: 'a turn has run for 2 s', staysFor: 'event' }
+      : { cannotMove: begun > 0 ? 'it is moving to n1' : undefined }
+  const old = { generation: 1, workers: { ...workers, get: figuresOf } } as unknown as HostProcess
   const open = new OpenWorkers()
-  const keys = ['hung1', 'hung2', 'hung3', ...Array.from({ length: 100 }, (_, i) => `idle${i}`)]
-  for (const key of keys) open.opened(old, { class: 'order', key }, 1)
-  let [running, most] = [0, 0]
+  for (let key = 0; key < 100; key++) open.opened(old, { class: 'order', key: `${key}` }, 1)
   const moveInto = async (host: HostProcess, id: WorkerId): Promise<void> => {
+    begun++
     most = Math.max(most, ++running)
     await tick()
     running--
     open.opened(host, id, 2)
   }
   const mover = { moveInto, isMoving: () => false, closeUndeclared: () => false }
+  const world = { clock: { nowMs: () => 100 * begun } }
   const init = { concurrency: () => 8, isHurried: () => true, mayWait: () => false }
-  const moves = new DeployMoves({ open, mover, hosts } as never, init)
-  t.equal(await moves.all(NEW, new Stop()), keys.length)
-  t.equal(most, 8 + 3)
+  await new DeployMoves({ open, mover, hosts, world } as never, init).all(NEW, new Stop())
+  return most
+}
+
+t.test('a rollback moves more workers at once only for those with a long turn', async (t) => {
+  t.equal(await mostMovesOf(Infinity), 8)
+  t.equal(await mostMovesOf(0), 8 + 10)
+  t.equal(await mostMovesOf(20), 8 + 10, 'also if the turns begin to hang during the rollback')
 })

@@ -14,6 +14,8 @@ const TRIES_MAX = 5
 const RETRY_MS = 100
 /** Moves at a time when bad code is undone. Each may have to wait for a hung turn. */
 const URGENT_CONCURRENCY = 64
+/** As often as hosts report their long turns. */
+const RECOUNT_MS = 500
 /** Failures of `start` that the new code may have caused. */
 const CODE_FAULTS = new Set(['ARIES_E_WORKER_FAILED', 'ARIES_E_TIMEOUT', 'ARIES_E_NO_TARGET'])
 
@@ -106,7 +108,7 @@ export class DeployMoves {
     const tried: OpenEntry[] = []
     const tryAll = (some: Canary[][]): Promise<void> =>
       workWithWaits(
-        this.#init.concurrency(),
+        this.#init.concurrency,
         () => (stop.why === undefined ? some.pop() : undefined),
         (workers, stepAside) => this.#tryClass(workers, host, { stop, tried, wait, stepAside }),
       )
@@ -143,7 +145,16 @@ export class DeployMoves {
       }
       return queue.pop()
     }
-    await workWithWaits(this.#concurrencyOf(queue), next, async (worker, stepAside) => {
+    const { clock } = this.#deps.world
+    let [places, countedMs] = [this.#concurrencyOf(queue), clock.nowMs()]
+    // In a rollback, further turns may begin to hang at any time.
+    const concurrency = (): number => {
+      if (this.#init.mayWait() || clock.nowMs() - countedMs < RECOUNT_MS) return places
+      places = this.#concurrencyOf(this.old(host.generation))
+      countedMs = clock.nowMs()
+      return places
+    }
+    await workWithWaits(concurrency, next, async (worker, stepAside) => {
       const { id } = worker
       const name = formatWorkerId(id)
       busy.add(name)
@@ -172,7 +183,7 @@ export class DeployMoves {
     const isOver = (): boolean => stop.why !== undefined || (endsAtFailure && stayed.size > 0)
     const concurrency = isUrgent ? URGENT_CONCURRENCY : this.#concurrencyOf(workers)
     await workWithWaits(
-      concurrency,
+      () => concurrency,
       () => (isOver() ? undefined : queue.pop()),
       async (worker, stepAside) => {
         const { id } = worker
@@ -346,8 +357,10 @@ export class DeployMoves {
   }
 }
 
+/** `cannotMove` alone also holds for a worker that is just moving, so slow moves would make room for more moves. */
 function hasToWait({ id, host }: OpenEntry): boolean {
-  return host.workers.get(formatWorkerId(id))?.cannotMove !== undefined
+  const figures = host.workers.get(formatWorkerId(id))
+  return figures?.cannotMove !== undefined && figures.staysFor !== undefined
 }
 
 /** A queue is taken from its end, so the waits for long turns begin first. */
