@@ -65,7 +65,8 @@ export class ForcedDrain {
    * Evicts the node only when it can answer no more reads, because the store fences nothing but writes. True if the node
    * has confirmed that by itself, with a new incarnation.
    */
-  async #endIncarnation({ id, incarnation, leaseLeftMs }: NodeRecord): Promise<boolean> {
+  async #endIncarnation({ id, incarnation, status, leaseLeftMs }: NodeRecord): Promise<boolean> {
+    if (status !== 'active') return false
     const { store, lease, world } = this.#deps
     // The store does not know of a lease that was extended by reading, and its clock may have jumped.
     const untilMs = world.clock.nowMs() + Math.max(leaseLeftMs, lease.leaseMs) + EVICTION_PING_MS
@@ -73,12 +74,13 @@ export class ForcedDrain {
       const isOver = world.clock.nowMs() >= untilMs
       const record = (await store.nodes()).find((each) => each.id === id)
       if (record?.incarnation !== incarnation) return true
-      if (record.status !== 'active') return false
-      if (!record.isRevoked) {
+      if (record.status !== 'active') {
+        // A search for a worker may evict a node that has closed its workers and is about to register again.
+        if (record.status === 'left' || isOver) return false
+      } else if (!record.isRevoked) {
         const words = `${id} goes on renewing its lease, because a release before 0.7.0 cannot be drained by force; stop its process instead`
         throw new AriesError('ARIES_E_MOVE_REFUSED', words)
-      }
-      if (isOver) {
+      } else if (isOver) {
         const by = { node: this.#self, incarnation: lease.incarnation }
         if (by.incarnation === 0)
           throw noTarget(

@@ -1,7 +1,7 @@
 /** `aries drain --force` takes the workers of a node without its help. */
 import t from 'tap'
 import { aries } from '../../helpers/aries.ts'
-import { startPostgres } from '../../helpers/postgres.ts'
+import { administer, startPostgres } from '../../helpers/postgres.ts'
 import { Scripted, wait } from '../../helpers/scripted.ts'
 import { eventually, ScriptedCluster } from '../../helpers/scripted-cluster.ts'
 import { relayTo } from '../../helpers/store-relay.ts'
@@ -79,6 +79,22 @@ t.test('the last node that takes workers is not drained', async (t) => {
   })
   t.match(await command('drain', '--force', 'n9'), { stderr: /there is no node "n9"/ })
   t.equal((await command('undrain', 'n1')).code, 0)
+})
+
+t.test('a node confirms it also if it is evicted just before it registers again', async (t) => {
+  const { room } = await roomOnN1()
+  const { incarnation } = await memberOf('n1')
+  const alter = (how: string) => administer(postgres, `ALTER TABLE aries_nodes ${how}`)
+  await alter(`ADD CONSTRAINT held_back CHECK (id <> 'n1' OR incarnation <= ${incarnation})`)
+  await withNewIncarnation(async () => {
+    const drained = command('drain', '--force', 'n1', '--json')
+    await until('n1 has given up', async () => (await memberOf('n1')).incarnation === 0)
+    // The search for the worker evicts its former owner.
+    await eventually('the worker serves again', () => room.state())
+    await alter('DROP CONSTRAINT held_back')
+    t.match(JSON.parse((await drained).stdout), { node: 'n1', isConfirmed: true, left: [] })
+  })
+  await command('undrain', 'n1')
 })
 
 t.test('a node that cannot confirm it loses its workers after its lease', async (t) => {
