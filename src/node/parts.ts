@@ -319,7 +319,10 @@ export function nodeParts(
     return options !== undefined && (options.sleepAfterMs === 0 || hasStandby(options))
   }
   const takeover = new Takeover({ store, ownership, placer, log, world, staysAwake })
-  const forcedDrain = new ForcedDrain({ store, lease, peers, placer, takeover, log, world }, node)
+  const forcedDrain = new ForcedDrain(
+    { store, lease, membership: gossip, peers, placer, takeover, log, world },
+    node,
+  )
   const releases: Releases = new Releases(
     { store, hosts, open, log },
     {

@@ -3,6 +3,7 @@ import { AriesError } from '../../base/errors.ts'
 import { formatWorkerId } from '../../base/identity.ts'
 import type { Logger } from '../../base/log.ts'
 import { sleep, type World } from '../../base/world.ts'
+import type { Membership } from '../../gossip/types.ts'
 import type { NodeRecord, Store } from '../../store/store.ts'
 import type { Peers } from '../../wire/peers.ts'
 import type { ForcedDrainReport, StayedWorker } from '../../wire/rpc.ts'
@@ -19,6 +20,7 @@ const LEFT_MAX = 100
 interface ForcedDrainDeps {
   readonly store: Store
   readonly lease: Lease
+  readonly membership: Pick<Membership, 'member'>
   readonly peers: Pick<Peers, 'call'>
   readonly placer: Placer
   readonly takeover: Takeover
@@ -67,7 +69,7 @@ export class ForcedDrain {
    */
   async #endIncarnation({ id, incarnation, status, leaseLeftMs }: NodeRecord): Promise<boolean> {
     if (status !== 'active') return false
-    const { store, lease, world } = this.#deps
+    const { store, lease, membership, world } = this.#deps
     // The store does not know of a lease that was extended by reading, and its clock may have jumped.
     const untilMs = world.clock.nowMs() + Math.max(leaseLeftMs, lease.leaseMs) + EVICTION_PING_MS
     for (;;) {
@@ -76,7 +78,8 @@ export class ForcedDrain {
       if (record?.incarnation !== incarnation) return true
       if (record.status !== 'active') {
         // A search for a worker may evict a node that has closed its workers and is about to register again.
-        if (record.status === 'left' || isOver) return false
+        if (record.status === 'left' || membership.member(id)?.state !== 'alive' || isOver)
+          return false
       } else if (!record.isRevoked) {
         const words = `${id} goes on renewing its lease, because a release before 0.7.0 cannot be drained by force; stop its process instead`
         throw new AriesError('ARIES_E_MOVE_REFUSED', words)

@@ -7,7 +7,7 @@ import { eventually, ScriptedCluster } from '../../helpers/scripted-cluster.ts'
 import { relayTo } from '../../helpers/store-relay.ts'
 import { until } from '../../helpers/until.ts'
 
-const LEASE_MS = 8_000
+const LEASE_MS = 15_000
 
 const postgres = await startPostgres()
 t.teardown(() => postgres.stop())
@@ -91,6 +91,8 @@ t.test('a node confirms it also if it is evicted just before it registers again'
     await until('n1 has given up', async () => (await memberOf('n1')).incarnation === 0)
     // The search for the worker evicts its former owner.
     await eventually('the worker serves again', () => room.state())
+    const stored = await administer(postgres, `SELECT status FROM aries_nodes WHERE id = 'n1'`)
+    t.same(stored, [{ status: 'evicted' }])
     await alter('DROP CONSTRAINT held_back')
     t.match(JSON.parse((await drained).stdout), { node: 'n1', isConfirmed: true, left: [] })
   })
