@@ -1,3 +1,5 @@
+import type { Clock, TimerHandle } from './world.ts'
+
 /** Calls `work` with each item until `next` returns undefined, at most `concurrency` at a time. */
 export async function workConcurrently<T>(
   concurrency: number,
@@ -13,11 +15,15 @@ export async function workConcurrently<T>(
 /** Waits for something without counting against the concurrency. */
 export type StepAside = (wait: Promise<void>) => Promise<void>
 
-/** Like `workConcurrently`, for work that may have to wait for minutes. Other items pass it meanwhile. */
+/**
+ * Like `workConcurrently`, for work that may have to wait for minutes. Other items pass it meanwhile.
+ * With `recheck`, a rise of the concurrency takes effect even while no work ends.
+ */
 export function workWithWaits<T>(
   concurrency: () => number,
   next: () => T | undefined,
   work: (item: T, stepAside: StepAside) => Promise<void>,
+  recheck?: { readonly clock: Clock; readonly everyMs: number },
 ): Promise<void> {
   const { promise, resolve, reject } = Promise.withResolvers<void>()
   const returning: (() => void)[] = []
@@ -48,6 +54,11 @@ export function workWithWaits<T>(
     }
     if (active + waiting === 0) resolve()
   }
-  fill()
-  return promise
+  let timer: TimerHandle | undefined
+  const fillRegularly = (): void => {
+    timer = recheck?.clock.after(recheck.everyMs, fillRegularly)
+    fill()
+  }
+  fillRegularly()
+  return promise.finally(() => timer?.cancel())
 }

@@ -5,6 +5,7 @@ import { realWorld } from '../../src/base/world.ts'
 import { DeployMoves, Stop } from '../../src/node/deploy/deploy-moves.ts'
 import type { HostProcess } from '../../src/node/processes/host-process.ts'
 import { OpenWorkers } from '../../src/node/processes/open-workers.ts'
+import { until } from '../helpers/until.ts'
 
 const workers = { get: () => undefined, isBusy: (name: string) => name === 'order/busy' }
 const hostOf = (generation: number) => ({ generation, port: 1, workers }) as unknown as HostProcess
@@ -49,7 +50,7 @@ async function mostMovesOf(hangsFrom: number): Promise<number> {
     open.opened(host, id, 2)
   }
   const mover = { moveInto, isMoving: () => false, closeUndeclared: () => false }
-  const world = { clock: { nowMs: () => 100 * begun } }
+  const world = { clock: { ...realWorld.clock, nowMs: () => 100 * begun } }
   const init = { concurrency: () => 8, isHurried: () => true, mayWait: () => false }
   await new DeployMoves({ open, mover, hosts, world } as never, init).all(NEW, new Stop())
   return most
@@ -59,4 +60,25 @@ t.test('a rollback moves more workers at once only for those with a long turn', 
   t.equal(await mostMovesOf(Infinity), 8)
   t.equal(await mostMovesOf(0), 8 + 10)
   t.equal(await mostMovesOf(20), 8 + 10, 'also if the turns begin to hang during the rollback')
+})
+
+t.test('a rollback goes on when turns begin to hang in all its places for moves', async (t) => {
+  const begun: string[] = []
+  const hung = Promise.withResolvers<void>()
+  const figuresOf = (name: string) =>
+    begun[0] === name ? { cannotMove: 'a turn has run for 2 s', staysFor: 'event' } : {}
+  const old = { generation: 1, workers: { ...workers, get: figuresOf } } as unknown as HostProcess
+  const open = new OpenWorkers()
+  for (const key of ['a', 'b']) open.opened(old, { class: 'order', key }, 1)
+  const moveInto = async (host: HostProcess, id: WorkerId): Promise<void> => {
+    if (begun.push(`order/${id.key}`) === 1) await hung.promise
+    open.opened(host, id, 2)
+  }
+  const mover = { moveInto, isMoving: () => false, closeUndeclared: () => false }
+  const init = { concurrency: () => 1, isHurried: () => true, mayWait: () => false }
+  const moves = new DeployMoves({ open, mover, hosts, world: realWorld } as never, init)
+  const moved = moves.all(NEW, new Stop())
+  await until('the second move passes the first', () => begun.length === 2)
+  hung.resolve()
+  t.equal(await moved, 2)
 })

@@ -154,7 +154,7 @@ export class DeployMoves {
       countedMs = clock.nowMs()
       return places
     }
-    await workWithWaits(concurrency, next, async (worker, stepAside) => {
+    const moveOne = async (worker: OpenEntry, stepAside: StepAside): Promise<void> => {
       const { id } = worker
       const name = formatWorkerId(id)
       busy.add(name)
@@ -167,7 +167,8 @@ export class DeployMoves {
       })
       if (stays !== undefined) stop.because(`${name} did not move: ${stays}`)
       busy.delete(name)
-    })
+    }
+    await workWithWaits(concurrency, next, moveOne, { clock, everyMs: RECOUNT_MS })
     return moved
   }
 
