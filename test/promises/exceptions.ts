@@ -215,7 +215,19 @@ const CODE_FIRST: Patch = [
   "'--trial', '16s')\n  await until('f1 has it'",
 ]
 
-export const PATCHES: readonly Patch[] = [...REWORDED, ...RACE_FIXES, NO_WARM_UP, CODE_FIRST]
+/** The test of upgrades installs copies of the build. Today's build is where the link to the command leads. */
+const TODAYS_BUILD: Patch = [
+  'cpSync(join(ROOT, path), own(path),',
+  "cpSync(join(realpathSync(join(ROOT, 'src/cli/bin.js')), '../../..', path), own(path),",
+]
+
+export const PATCHES: readonly Patch[] = [
+  ...REWORDED,
+  ...RACE_FIXES,
+  NO_WARM_UP,
+  CODE_FIRST,
+  TODAYS_BUILD,
+]
 
 /** Short tests that `--quick` leaves out. They cannot be mended in git. */
 export const NOT_QUICK: Readonly<Record<string, string>> = {
