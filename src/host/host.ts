@@ -562,7 +562,8 @@ export class Host {
     const stats = this.#stats.sample()
     const { outcomes, times: commits } = this.#committer.meter.take()
     outcomes.push(...this.#table.work.sampler.take(this.#deps.clock.nowMs()))
-    const samples = { outcomes, commits, doMostTurnsBlock: this.#table.work.takeBlocking() }
+    const doMostTurnsBlock = this.#table.work.takeBlocking()
+    const samples = { outcomes, commits, doMostTurnsBlock, busyMs: this.#stats.busyMs }
     this.#deps.controlLoop.tell('stats', { stats, samples, unloaded: this.#classes.failed.reasons })
     const tallies = this.#table.work.counts.take()
     if (tallies.length > 0) this.#deps.controlLoop.tell('turns', { tallies })

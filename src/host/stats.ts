@@ -37,6 +37,8 @@ interface StatsDeps {
 
 /** Collects the statistics of the host. Rates cover the time since the last sample. */
 export class StatsSampler {
+  /** How long the event loop was busy between the last two samples. */
+  busyMs = 0
   readonly #deps: StatsDeps
   #lastMs: number
   #lastCpu = process.cpuUsage()
@@ -57,12 +59,13 @@ export class StatsSampler {
     const cpuMs = (cpu.user + cpu.system) / 1_000
     const bytes = server.bytes + sessions.bytes
     const ioBytesPerSecond = ((bytes - this.#lastBytes) * 1_000) / elapsedMs
+    this.busyMs = loop * elapsedMs
     this.#lastMs = nowMs
     this.#lastCpu = process.cpuUsage()
     this.#lastLoop = performance.eventLoopUtilization()
     this.#lastBytes = bytes
     return {
-      changed: this.#changed(nowMs, this.#deps.table.work.rates(cpuMs, loop * elapsedMs)),
+      changed: this.#changed(nowMs, this.#deps.table.work.rates(cpuMs, this.busyMs)),
       ...this.#deps.table.counts,
       cpu: cpuMs / elapsedMs,
       loop,

@@ -7,9 +7,11 @@ import { MEMORY_FULL } from '../placement/limits.ts'
 import { roomBelow } from '../placement/memory-limits.ts'
 import type { Condition } from '../sickness/checkup.ts'
 import { addCommitTimes, noCommitTimes } from '../sickness/commit-times.ts'
+import { LATE_MS_MIN } from '../sickness/figures.ts'
 import { isAway, USABLE_SHARE } from '../sickness/room.ts'
 import { COMMITS, type Outcome } from '../sickness/sampler.ts'
-import { COMPUTING_CORES_MIN } from '../sickness/starvation.ts'
+import { COMPUTING_CORES_MIN, LATE_MS } from '../sickness/starvation.ts'
+import { ROUND_MS } from '../sickness/verdict.ts'
 import type { Store } from '../store/store.ts'
 import type { Admission } from './admission.ts'
 import type { Drain } from './drain.ts'
@@ -24,7 +26,7 @@ import type { Pools } from './processes/pools.ts'
 
 /** An event loop is full if it is this busy. */
 const FULL_LOOP_MIN = 0.95
-/** It is full for lack of CPU time if it waits for a core for this part of the time. */
+/** It is busy for lack of CPU time if it waits for a core for this part of its busy time. */
 const WAITING_SHARE = 0.5
 /** The threads of tasks, or the cores of the machine, are full if they are this busy. */
 const FULL_CORES_SHARE = 0.8
@@ -64,6 +66,9 @@ export class SickLeave implements Patient {
   readonly #deps: SickLeaveDeps
   readonly #init: SickLeaveInit
   #excusedUntilMs = 0
+  /** When the last round ran, and the last round that was late. */
+  #roundMs = Number.POSITIVE_INFINITY
+  #lateMs = Number.NEGATIVE_INFINITY
   /** When the last drain ended. Infinity: it still runs. */
   #drainedMs = Number.NEGATIVE_INFINITY
   /** The other nodes that take workers, and how many workers none of these took in the last drain. */
@@ -80,16 +85,20 @@ export class SickLeave implements Patient {
     return this.#deps.watch.checkup.sickness === 'out'
   }
 
-  onSamples(host: HostProcess, { outcomes, commits, doMostTurnsBlock }: HostSamples): void {
+  onSamples(host: HostProcess, samples: HostSamples): void {
+    const { outcomes, commits, doMostTurnsBlock, busyMs = 0 } = samples
     addCommitTimes(this.commitTimes, commits)
     this.#deps.watch.observe(outcomes)
     // The next renewal would show a slow store only after seconds, in which workers would move for balance.
     const waits = ({ kind, result }: Outcome): boolean => kind === COMMITS && result === 'open'
     if (outcomes.some(waits)) void this.#deps.storeHealth.test()
     const { stats } = host
-    if (stats.loop < FULL_LOOP_MIN) return
+    const waitShare = this.#deps.load.waitShareOf(host)
+    // One long turn makes other work late without filling the loop. A machine that stands still delays this process, too.
+    const wasHeldUp = busyMs >= LATE_MS_MIN && !this.#wasLate()
+    if (stats.loop < FULL_LOOP_MIN && !wasHeldUp) return
     // The machine may be at fault if the loop waits for a core, or if all turns wait in synchronous calls, as for a disk.
-    const isHeldByFew = this.#deps.load.waitShareOf(host) < WAITING_SHARE && !doMostTurnsBlock
+    const isHeldByFew = waitShare < WAITING_SHARE * stats.loop && !doMostTurnsBlock
     if (stats.cpu >= COMPUTING_CORES_MIN || isHeldByFew) this.excuse()
   }
 
@@ -139,6 +148,8 @@ export class SickLeave implements Patient {
   onRound(givesUp: boolean): void {
     const { admission, hosts, lease, placer, clock } = this.#deps
     const { checkup } = this.#deps.watch
+    if (this.#isRoundLate()) this.#lateMs = clock.nowMs()
+    this.#roundMs = clock.nowMs()
     admission.isSick = isAway(checkup.sickness)
     const isShunned =
       admission.isSick || checkup.doubtOf(this.#init.node, clock.nowMs()) !== undefined
@@ -159,6 +170,14 @@ export class SickLeave implements Patient {
       lease.resign('this node is sick, and its workers could not be moved away')
     }
     if (takers !== '') void this.#drainIfDue()
+  }
+
+  #isRoundLate(): boolean {
+    return this.#deps.clock.nowMs() - this.#roundMs >= ROUND_MS + LATE_MS
+  }
+
+  #wasLate(): boolean {
+    return this.#isRoundLate() || this.#deps.clock.nowMs() - this.#lateMs < EXCUSED_MS
   }
 
   async #drainIfDue(): Promise<void> {

@@ -58,7 +58,7 @@ function sickNode() {
       await turn()
     }
   }
-  return { scene, leave, pass }
+  return { scene, leave, pass, clock }
 }
 
 const NEWS: Record<string, (node: ReturnType<typeof sickNode>) => unknown> = {
@@ -186,4 +186,24 @@ t.test('a late node confirms its reads with the store, because it may be evicted
   await until('it has beaten twice', () => counts.confirms + counts.readLeases >= 2)
   heartbeat.stop()
   t.equal(counts.readLeases, 0)
+})
+
+t.test('a long turn excuses a node, unless its machine has held the host up', async (t) => {
+  const isExcused = (node: ReturnType<typeof sickNode>, busyMs = 900): boolean => {
+    const samples = { outcomes: [], commits: noCommitTimes(), busyMs }
+    node.leave.onSamples({ stats: { loop: 0.7, cpu: 0.03 } } as never, samples)
+    return node.leave.condition().isExcused
+  }
+  const node = sickNode()
+  await node.pass(1)
+  t.notOk(isExcused(node, 350), 'short turns make no work late')
+  node.scene.waitShare = 0.4
+  t.notOk(isExcused(node), 'the host has waited for a core in most of its busy time')
+  node.scene.waitShare = 0
+  node.clock.runUntil(node.clock.nowMs() + 900)
+  t.notOk(isExcused(node), 'the machine has stood still, and the next round is overdue')
+  await node.pass(1)
+  t.notOk(isExcused(node), 'the machine has stood still a second ago')
+  await node.pass(3)
+  t.ok(isExcused(node))
 })

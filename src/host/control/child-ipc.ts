@@ -114,6 +114,8 @@ export interface HostSamples {
   readonly commits: CommitTimes
   /** See `HostWork.takeBlocking`. */
   readonly doMostTurnsBlock?: boolean
+  /** How long the event loop was busy. A turn that blocks it also delays the report, so all its time is in one report. */
+  readonly busyMs?: number
 }
 
 export interface PoolStats {

@@ -107,6 +107,22 @@ t.test('a worker with synchronous calls makes no node sick', async (t) => {
   }
 })
 
+t.test('long turns with pauses between them make no node sick', async (t) => {
+  await spread()
+  use(
+    t,
+    rooms.map((room) => () => room),
+  )
+  for (let i = 0; i < 9; i++) {
+    await rooms[0]!.run(async () => {
+      // The pause keeps the event loop from being full in any report of the host.
+      await new Promise((resolve) => setTimeout(resolve, 800))
+      return Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1_000)
+    })
+    t.same(await sicknesses(), {})
+  }
+})
+
 t.test('a broken node leaves although each worker has only one request', async (t) => {
   use(
     t,
