@@ -10,7 +10,7 @@ import { addCommitTimes, noCommitTimes } from '../sickness/commit-times.ts'
 import { LATE_MS_MIN } from '../sickness/figures.ts'
 import { isAway, USABLE_SHARE } from '../sickness/room.ts'
 import { COMMITS, type Outcome } from '../sickness/sampler.ts'
-import { COMPUTING_CORES_MIN, LATE_MS } from '../sickness/starvation.ts'
+import { COMPUTING_CORES_MIN } from '../sickness/starvation.ts'
 import { ROUND_MS } from '../sickness/verdict.ts'
 import type { Store } from '../store/store.ts'
 import type { Admission } from './admission.ts'
@@ -28,6 +28,8 @@ import type { Pools } from './processes/pools.ts'
 const FULL_LOOP_MIN = 0.95
 /** It is busy for lack of CPU time if it waits for a core for this part of its busy time. */
 const WAITING_SHARE = 0.5
+/** The machine may have stood still if one of so many rounds came late, after this part of the time for which a host was busy. */
+const STANDSTILL = { rounds: 6, gapMsMin: ROUND_MS + 50, busyShare: 0.75 }
 /** The threads of tasks, or the cores of the machine, are full if they are this busy. */
 const FULL_CORES_SHARE = 0.8
 /** The requests that a known cause has delayed are all reported within this time. */
@@ -66,9 +68,8 @@ export class SickLeave implements Patient {
   readonly #deps: SickLeaveDeps
   readonly #init: SickLeaveInit
   #excusedUntilMs = 0
-  /** When the last round ran, and the last round that was late. */
-  #roundMs = Number.POSITIVE_INFINITY
-  #lateMs = Number.NEGATIVE_INFINITY
+  /** When the last rounds ran, oldest first. */
+  #roundsMs: readonly number[] = []
   /** When the last drain ended. Infinity: it still runs. */
   #drainedMs = Number.NEGATIVE_INFINITY
   /** The other nodes that take workers, and how many workers none of these took in the last drain. */
@@ -94,12 +95,13 @@ export class SickLeave implements Patient {
     if (outcomes.some(waits)) void this.#deps.storeHealth.test()
     const { stats } = host
     const waitShare = this.#deps.load.waitShareOf(host)
-    // One long turn makes other work late without filling the loop. A machine that stands still delays this process, too.
-    const wasHeldUp = busyMs >= LATE_MS_MIN && !this.#wasLate()
-    if (stats.loop < FULL_LOOP_MIN && !wasHeldUp) return
+    const isFull = stats.loop >= FULL_LOOP_MIN
+    // One long turn makes other work late without filling the loop.
+    const hadLongTurn = busyMs >= LATE_MS_MIN && !this.#mayHaveStoodStill(busyMs)
     // The machine may be at fault if the loop waits for a core, or if all turns wait in synchronous calls, as for a disk.
     const isHeldByFew = waitShare < WAITING_SHARE * stats.loop && !doMostTurnsBlock
-    if (stats.cpu >= COMPUTING_CORES_MIN || isHeldByFew) this.excuse()
+    const computes = isFull && stats.cpu >= COMPUTING_CORES_MIN
+    if (computes || ((isFull || hadLongTurn) && isHeldByFew)) this.excuse()
   }
 
   /** Work is late or fails now for a reason that another machine would not cure, such as a worker that crashes its host. */
@@ -148,8 +150,7 @@ export class SickLeave implements Patient {
   onRound(givesUp: boolean): void {
     const { admission, hosts, lease, placer, clock } = this.#deps
     const { checkup } = this.#deps.watch
-    if (this.#isRoundLate()) this.#lateMs = clock.nowMs()
-    this.#roundMs = clock.nowMs()
+    this.#roundsMs = [...this.#roundsMs.slice(-STANDSTILL.rounds), clock.nowMs()]
     admission.isSick = isAway(checkup.sickness)
     const isShunned =
       admission.isSick || checkup.doubtOf(this.#init.node, clock.nowMs()) !== undefined
@@ -172,12 +173,11 @@ export class SickLeave implements Patient {
     if (takers !== '') void this.#drainIfDue()
   }
 
-  #isRoundLate(): boolean {
-    return this.#deps.clock.nowMs() - this.#roundMs >= ROUND_MS + LATE_MS
-  }
-
-  #wasLate(): boolean {
-    return this.#isRoundLate() || this.#deps.clock.nowMs() - this.#lateMs < EXCUSED_MS
+  /** A host takes a stop of its machine for busy time. Such a stop delays the rounds of this process, too. */
+  #mayHaveStoodStill(busyMs: number): boolean {
+    const timesMs = [...this.#roundsMs, this.#deps.clock.nowMs()]
+    const gapMs = Math.max(STANDSTILL.gapMsMin, STANDSTILL.busyShare * busyMs)
+    return this.#roundsMs.some((atMs, i) => timesMs[i + 1]! - atMs >= gapMs)
   }
 
   async #drainIfDue(): Promise<void> {

@@ -11,8 +11,7 @@ export const COMPUTING_CORES_MIN = 0.125
 /** A member that uses so many cores is never starved. With less, a machine that stands still most of the time would pass as busy. */
 const COMPUTING_CORES_MAX = 0.4
 export const STARVED_WORDS = 'it gets too little CPU time to run its timers, unlike its peers'
-/** A round is late by this much or more. */
-export const LATE_MS = 250
+const LATE_MS = 250
 /** A member is no longer late after so many punctual rounds in a row. */
 const PUNCTUAL_ROUNDS = 2
 /** It is starved when it has been late for so long. A single pause, however long, makes it late for a second. */

@@ -189,21 +189,25 @@ t.test('a late node confirms its reads with the store, because it may be evicted
 })
 
 t.test('a long turn excuses a node, unless its machine has held the host up', async (t) => {
-  const isExcused = (node: ReturnType<typeof sickNode>, busyMs = 900): boolean => {
-    const samples = { outcomes: [], commits: noCommitTimes(), busyMs }
-    node.leave.onSamples({ stats: { loop: 0.7, cpu: 0.03 } } as never, samples)
-    return node.leave.condition().isExcused
+  const usual = { busyMs: 900, doMostTurnsBlock: false, waitShare: 0, gapMs: 500, secondsAgo: 1 }
+  const isExcused = async (unusual: Partial<typeof usual>): Promise<boolean> => {
+    const { waitShare, gapMs, secondsAgo, ...turns } = { ...usual, ...unusual }
+    const { scene, leave, pass, clock } = sickNode()
+    scene.waitShare = waitShare
+    await pass(1)
+    clock.runUntil(clock.nowMs() + gapMs)
+    if (secondsAgo > 0) leave.onRound(false)
+    await pass(secondsAgo)
+    const samples = { outcomes: [], commits: noCommitTimes(), ...turns }
+    leave.onSamples({ stats: { loop: 0.7, cpu: 0.15 } } as never, samples)
+    return leave.condition().isExcused
   }
-  const node = sickNode()
-  await node.pass(1)
-  t.notOk(isExcused(node, 350), 'short turns make no work late')
-  node.scene.waitShare = 0.4
-  t.notOk(isExcused(node), 'the host has waited for a core in most of its busy time')
-  node.scene.waitShare = 0
-  node.clock.runUntil(node.clock.nowMs() + 900)
-  t.notOk(isExcused(node), 'the machine has stood still, and the next round is overdue')
-  await node.pass(1)
-  t.notOk(isExcused(node), 'the machine has stood still a second ago')
-  await node.pass(3)
-  t.ok(isExcused(node))
+  t.ok(await isExcused({ busyMs: 512 }))
+  t.notOk(await isExcused({ busyMs: 511 }), 'shorter turns make no work late')
+  t.notOk(await isExcused({ waitShare: 0.4 }), 'the host has mostly waited for a core')
+  t.notOk(await isExcused({ doMostTurnsBlock: true }), 'all turns wait, as for a disk')
+  t.notOk(await isExcused({ busyMs: 600, gapMs: 600 }), 'the machine has stood still')
+  t.notOk(await isExcused({ gapMs: 900, secondsAgo: 0 }), 'the round after the stop is overdue')
+  t.ok(await isExcused({ gapMs: 600 }), 'a slightly late round does not explain the turn')
+  t.ok(await isExcused({ gapMs: 900, secondsAgo: 3 }), 'the stop is long over')
 })
