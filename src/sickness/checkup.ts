@@ -254,7 +254,8 @@ export class Checkup {
     ofFronts: readonly Finding[],
     nowMs: number,
   ): Evidence {
-    const evidence = evidenceOfNode(own, vote(ofFronts))
+    const isUntested = ofFronts.length === 0 && !this.#own.hasServed
+    const evidence = { ...evidenceOfNode(own, vote(ofFronts)), isUntested }
     if (!this.#paths.isOwnNetworkBad || evidence.level === 'clear') return evidence
     if (this.#others.hasPeerWithSlowProbes(nowMs) || this.#lateOthers.isCommon) return evidence
     const accusation = [...ofFronts, ...own.values()].find(({ level }) => level !== 'well')

@@ -116,6 +116,12 @@ export class Window {
     return (this.#rounds.at(-1)?.outcomes.length ?? 0) > 0
   }
 
+  /** Whether the newest round has completed work other than the opening of a worker. */
+  get hasServed(): boolean {
+    const outcomes = this.#rounds.at(-1)?.outcomes ?? []
+    return outcomes.some(({ result, isOpening }) => result === 'done' && !isOpening)
+  }
+
   /** Whether anything has failed or has taken longer than that. Much cheaper than `figures`. */
   hasWorseThan(ms: number): boolean {
     return this.#rounds.some(({ worstMs }) => worstMs > ms)

@@ -23,6 +23,8 @@ export interface Work {
   readonly unit?: number | undefined
   /** The work may be slow on any machine, so only its failure counts. */
   readonly isUntimed?: boolean
+  /** The work only opens a worker, and handles no event. */
+  readonly isOpening?: boolean
 }
 
 export interface Outcome {
@@ -31,13 +33,15 @@ export interface Outcome {
   readonly kind: string
   /** That of its `Work`, or else `id`. */
   readonly unit: number
+  /** See `Work.isOpening`. */
+  readonly isOpening?: true
   readonly ms: number
   /** `open`: it still runs, and is reported again. */
   readonly result: 'done' | 'failed' | 'open'
 }
 
 export class Sample {
-  readonly of: Pick<Outcome, 'id' | 'kind' | 'unit'>
+  readonly of: Pick<Outcome, 'id' | 'kind' | 'unit' | 'isOpening'>
   readonly isUntimed: boolean
   sinceMs: number
   outcome: Outcome | 'discarded' | undefined
@@ -87,10 +91,11 @@ export class Sampler {
     return this.#drawn < 2 * this.#wanted
   }
 
-  begin({ kind, unit, isUntimed = false }: Work, nowMs: number): Sample {
+  begin({ kind, unit, isUntimed = false, isOpening }: Work, nowMs: number): Sample {
     // The time keeps the samples of several threads and processes apart.
     const id = nowMs + (this.#serial % 1_024) / 1_024
-    const sample = new Sample({ id, kind, unit: unit ?? id }, nowMs, isUntimed)
+    const of = { id, kind, unit: unit ?? id, ...(isOpening && { isOpening }) }
+    const sample = new Sample(of, nowMs, isUntimed)
     this.#drawn++
     this.#samples.push(sample)
     return sample

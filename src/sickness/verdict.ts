@@ -34,6 +34,8 @@ export interface Evidence {
   readonly isLasting?: boolean
   /** The member was cut off, and not for the first time: see `CutOffs`. */
   readonly isRepeated?: boolean
+  /** The node has served nobody, and at most opened workers. That goes well also where all requests fail. */
+  readonly isUntested?: boolean
 }
 
 export interface Situation {
@@ -101,7 +103,7 @@ export class Verdict {
   #count(evidence: Evidence | undefined, rounds: number): void {
     const excess = evidence?.excess
     const isGood = evidence?.level === 'well' && excess !== undefined
-    this.#hasDoneWell ||= isGood
+    this.#hasDoneWell ||= isGood && !evidence.isUntested
     // A probation has little work, so its few failures add up until any work has fared well.
     const fading = this.sickness === 'returning' && !this.#hasDoneWell ? 0 : rounds
     if (evidence === undefined && this.sickness === undefined) this.score = 0

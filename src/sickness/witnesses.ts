@@ -65,6 +65,11 @@ export class OwnWork {
     return [...this.#windows.byName.values()].some(({ hasNewWork }) => hasNewWork)
   }
 
+  /** Whether a worker has handled an event in the last round. Commits do not show that, because `start` may write. */
+  get hasServed(): boolean {
+    return [...this.#windows.byName].some(([name, { hasServed }]) => name !== COMMITS && hasServed)
+  }
+
   typicalMsOf(name: string): number | undefined {
     const window = this.#windows.byName.get(name)
     return window?.isEmpty === false ? window.figures.typicalMs : undefined

@@ -414,7 +414,8 @@ export class OpenWorker {
       // A node that has just joined has only new workers, which may fail more often than the others.
       const isNew = this.epoch === 1 && !this.meter.hasWoken
       const kind = `${FIRST_TURNS} ${isNew ? '' : 'after a sleep or move '}of ${this.id.class}`
-      return sampler.begin({ kind, unit, isUntimed: true }, startedMs)
+      const isOpening = mail.kind === undefined
+      return sampler.begin({ kind, unit, isUntimed: true, isOpening }, startedMs)
     }
     const sinceMs = Math.min(startedMs, Math.max(mail.arrivedMs, warmMs, this.#thawedMs))
     return sampler.begin({ kind: `turns of ${this.id.class}`, unit }, sinceMs)

@@ -1,6 +1,7 @@
 /** How the clients of a node fare, in all kinds of work, decides whether it gets workers and whether it leaves. */
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import t, { type Test } from 'tap'
 import { aries } from '../../helpers/aries.ts'
 import { isOpen, Scripted } from '../../helpers/scripted.ts'
@@ -9,6 +10,10 @@ import { keepAsking } from '../../helpers/steady-load.ts'
 import { until } from '../../helpers/until.ts'
 
 const NODES = ['n1', 'n2', 'n3']
+/** Slow probes double the pause of a minute. */
+const PAUSE_MS_MAX = 130_000
+/** Failures that are so far apart add up only on a node that has done no good work. */
+const REQUEST_GAP_MS = 11_000
 
 const app = await ScriptedCluster.start(t, {
   nodes: NODES.length,
@@ -129,6 +134,35 @@ t.test('a broken node leaves although each worker has only one request', async (
     Array.from({ length: 10 }, () => () => app.worker('order')),
   )
   await leavesAndReturns(t)
+})
+
+t.test('a quiet, broken node fails its probation, although workers open there', async (t) => {
+  const isN1 = async (state: string) => (await sicknesses())['n1'] === state
+  await t.test('it leaves under load', async (t) => {
+    await spread()
+    use(
+      t,
+      rooms.map((room) => () => room),
+    )
+    await until('all nodes are well', async () => Object.keys(await sicknesses()).length === 0)
+    app.open('broken')
+    await until('n1 has left', () => isN1('out'))
+    t.same(await sicknesses(), { n1: 'out' })
+  })
+  const newcomers = Array.from({ length: 3 }, () => app.worker('room'))
+  for (const room of newcomers) await room.add()
+  await until('n1 is on probation', () => isN1('returning'), PAUSE_MS_MAX)
+  for (const room of newcomers) await room.move('n1')
+  for (let i = 0; await isN1('returning'); i++) {
+    await sleep(REQUEST_GAP_MS / 2)
+    // Only a peer with the same work shows that a failure is that of n1.
+    await rooms[1]!.ask(useMachine)
+    await sleep(REQUEST_GAP_MS / 2)
+    await newcomers[i % newcomers.length]!.ask(useMachine).catch(() => undefined)
+  }
+  t.same(await sicknesses(), { n1: 'out' })
+  close('broken')
+  t.equal((await command('undrain', 'n1')).code, 0)
 })
 
 t.test('a broken node leaves during a trial', async (t) => {
