@@ -254,7 +254,7 @@ export class Checkup {
     ofFronts: readonly Finding[],
     nowMs: number,
   ): Evidence {
-    const isUntested = ofFronts.length === 0 && !this.#own.hasServed
+    const isUntested = !this.#own.hasServed(ofFronts.length > 0, nowMs)
     const evidence = { ...evidenceOfNode(own, vote(ofFronts)), isUntested }
     if (!this.#paths.isOwnNetworkBad || evidence.level === 'clear') return evidence
     if (this.#others.hasPeerWithSlowProbes(nowMs) || this.#lateOthers.isCommon) return evidence

@@ -116,10 +116,14 @@ export class Window {
     return (this.#rounds.at(-1)?.outcomes.length ?? 0) > 0
   }
 
-  /** Whether the newest round has completed work other than the opening of a worker. */
+  /** Whether any work was completed that is not incidental. */
   get hasServed(): boolean {
-    const outcomes = this.#rounds.at(-1)?.outcomes ?? []
-    return outcomes.some(({ result, isOpening }) => result === 'done' && !isOpening)
+    const serves = ({ result, isIncidental }: Outcome) => result === 'done' && !isIncidental
+    return this.#rounds.some(({ outcomes }) => outcomes.some(serves))
+  }
+
+  get hasFailed(): boolean {
+    return this.#rounds.some(({ worstMs }) => worstMs === FAILED)
   }
 
   /** Whether anything has failed or has taken longer than that. Much cheaper than `figures`. */

@@ -23,8 +23,8 @@ export interface Work {
   readonly unit?: number | undefined
   /** The work may be slow on any machine, so only its failure counts. */
   readonly isUntimed?: boolean
-  /** The work only opens a worker, and handles no event. */
-  readonly isOpening?: boolean
+  /** The work opens or closes a worker or a session, or is Aries' own. It may go well where all clients fail. */
+  readonly isIncidental?: boolean
 }
 
 export interface Outcome {
@@ -33,15 +33,15 @@ export interface Outcome {
   readonly kind: string
   /** That of its `Work`, or else `id`. */
   readonly unit: number
-  /** See `Work.isOpening`. */
-  readonly isOpening?: true
+  /** See `Work.isIncidental`. */
+  readonly isIncidental?: true
   readonly ms: number
   /** `open`: it still runs, and is reported again. */
   readonly result: 'done' | 'failed' | 'open'
 }
 
 export class Sample {
-  readonly of: Pick<Outcome, 'id' | 'kind' | 'unit' | 'isOpening'>
+  readonly of: Pick<Outcome, 'id' | 'kind' | 'unit' | 'isIncidental'>
   readonly isUntimed: boolean
   sinceMs: number
   outcome: Outcome | 'discarded' | undefined
@@ -91,10 +91,10 @@ export class Sampler {
     return this.#drawn < 2 * this.#wanted
   }
 
-  begin({ kind, unit, isUntimed = false, isOpening }: Work, nowMs: number): Sample {
+  begin({ kind, unit, isUntimed = false, isIncidental }: Work, nowMs: number): Sample {
     // The time keeps the samples of several threads and processes apart.
     const id = nowMs + (this.#serial % 1_024) / 1_024
-    const of = { id, kind, unit: unit ?? id, ...(isOpening && { isOpening }) }
+    const of = { id, kind, unit: unit ?? id, ...(isIncidental && { isIncidental }) }
     const sample = new Sample(of, nowMs, isUntimed)
     this.#drawn++
     this.#samples.push(sample)

@@ -34,7 +34,7 @@ export interface Evidence {
   readonly isLasting?: boolean
   /** The member was cut off, and not for the first time: see `CutOffs`. */
   readonly isRepeated?: boolean
-  /** The node has served nobody, and at most opened workers. That goes well also where all requests fail. */
+  /** The node has served no client, whatever else has gone well: see `OwnWork.hasServed`. */
   readonly isUntested?: boolean
 }
 

@@ -33,6 +33,8 @@ export class OwnWork {
   /** Of a front: the figures of ten to twenty seconds ago, and the newer ones that will replace them. */
   #past: readonly ReadonlyMap<string, Figures>[] = []
   #pastMs = Number.NEGATIVE_INFINITY
+  /** When a window last had a failure. */
+  #failedMs = Number.NEGATIVE_INFINITY
 
   constructor(role: 'node' | 'front') {
     this.#role = role
@@ -45,6 +47,7 @@ export class OwnWork {
   /** `isTroubled`: these figures must not become the yardstick. */
   endRound(nowMs: number, isTroubled: boolean): void {
     this.#windows.endRound(nowMs)
+    if (this.#windows.used.some(([, { hasFailed }]) => hasFailed)) this.#failedMs = nowMs
     if (this.#role === 'node' || isTroubled || nowMs - this.#pastMs < WINDOW_MS) return
     const now = new Map(this.#reported().map(([name, { figures }]) => [name, figures]))
     this.#past = [...this.#past.slice(-1), now]
@@ -65,9 +68,13 @@ export class OwnWork {
     return [...this.#windows.byName.values()].some(({ hasNewWork }) => hasNewWork)
   }
 
-  /** Whether a worker has handled an event in the last round. Commits do not show that, because `start` may write. */
-  get hasServed(): boolean {
-    return [...this.#windows.byName].some(([name, { hasServed }]) => name !== COMMITS && hasServed)
+  /**
+   * Whether the node has served a client in the last seconds. Commits do not show that, because `start` may write.
+   * Only fronts see tasks, but they also count a message whose turn has failed, and report it a little longer.
+   */
+  hasServed(isUsedByFronts: boolean, nowMs: number): boolean {
+    if (isUsedByFronts && nowMs - this.#failedMs >= WINDOW_MS) return true
+    return this.#windows.used.some(([name, { hasServed }]) => name !== COMMITS && hasServed)
   }
 
   typicalMsOf(name: string): number | undefined {

@@ -410,15 +410,15 @@ export class OpenWorker {
       return undefined
     const { sampler } = this.#deps.work
     const [unit, warmMs] = [hashText(this.id.key), this.meter.openedMs + COLD_MS]
+    const isIncidental = mail.kind === undefined || mail.kind === 'session'
     if (startedMs < warmMs) {
       // A node that has just joined has only new workers, which may fail more often than the others.
       const isNew = this.epoch === 1 && !this.meter.hasWoken
       const kind = `${FIRST_TURNS} ${isNew ? '' : 'after a sleep or move '}of ${this.id.class}`
-      const isOpening = mail.kind === undefined
-      return sampler.begin({ kind, unit, isUntimed: true, isOpening }, startedMs)
+      return sampler.begin({ kind, unit, isUntimed: true, isIncidental }, startedMs)
     }
     const sinceMs = Math.min(startedMs, Math.max(mail.arrivedMs, warmMs, this.#thawedMs))
-    return sampler.begin({ kind: `turns of ${this.id.class}`, unit }, sinceMs)
+    return sampler.begin({ kind: `turns of ${this.id.class}`, unit, isIncidental }, sinceMs)
   }
 
   /** An asynchronous turn has ended. Does nothing if the turn was aborted before. */

@@ -133,7 +133,7 @@ export class Ownership {
     return this.#opening.keys()
   }
 
-  isOpening(id: WorkerId): boolean {
+  isIncidental(id: WorkerId): boolean {
     return this.#opening.has(formatWorkerId(id))
   }
 

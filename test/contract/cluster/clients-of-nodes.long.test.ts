@@ -153,6 +153,8 @@ t.test('a quiet, broken node fails its probation, although workers open there', 
   for (const room of newcomers) await room.add()
   await until('n1 is on probation', () => isN1('returning'), PAUSE_MS_MAX)
   for (const room of newcomers) await room.move('n1')
+  // The first turn after a sleep is another kind of work.
+  await rooms[1]!.add()
   for (let i = 0; await isN1('returning'); i++) {
     await sleep(REQUEST_GAP_MS / 2)
     // Only a peer with the same work shows that a failure is that of n1.
