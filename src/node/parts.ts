@@ -296,7 +296,7 @@ export function nodeParts(
         const refusal = isOwned
           ? affinities.refusal(id, true)
           : admission.refusalOfNew(id, isReturning)
-        if (!refusal) affinities.accepted(id, () => ownership.isIncidental(id))
+        if (!refusal) affinities.accepted(id, () => ownership.isOpening(id))
         return refusal
       },
       classes,
@@ -346,7 +346,7 @@ export function nodeParts(
         return isEmptied ? Math.min(sleepersMax, MOVED_SLEEPERS_MAX) : sleepersMax
       },
       inUse: () => [...mover.movingWorkers(), ...ownership.openingWorkers(), ...deploy.held],
-      isIncidental: (id) => ownership.isIncidental(id),
+      isOpening: (id) => ownership.isOpening(id),
     },
   )
   const scanDeps = { store, ownership, open, log: log.child({ component: 'alarms' }), world }

@@ -254,8 +254,7 @@ export class Checkup {
     ofFronts: readonly Finding[],
     nowMs: number,
   ): Evidence {
-    const isUntested = !this.#own.hasServed(ofFronts.length > 0, nowMs)
-    const evidence = { ...evidenceOfNode(own, vote(ofFronts)), isUntested }
+    const evidence = evidenceOfNode(own, vote(ofFronts))
     if (!this.#paths.isOwnNetworkBad || evidence.level === 'clear') return evidence
     if (this.#others.hasPeerWithSlowProbes(nowMs) || this.#lateOthers.isCommon) return evidence
     const accusation = [...ofFronts, ...own.values()].find(({ level }) => level !== 'well')
@@ -321,7 +320,8 @@ export class Checkup {
     if (this.#lateness.lags) this.#cutOffs.onOwnPause()
     const isHarmed = evidence.level === 'clear' && !situation.isExcused
     const isRepeated = this.#cutOffs.endRound(isHarmed, nowMs)
-    this.#verdict.round({ ...evidence, isRepeated }, situation, nowMs)
+    const events = this.#self.role === 'node' ? this.#own.events : undefined
+    this.#verdict.round({ ...evidence, isRepeated, events }, situation, nowMs)
   }
 
   #isCold(nowMs: number): boolean {

@@ -113,17 +113,12 @@ export class Window {
   }
 
   get hasNewWork(): boolean {
-    return (this.#rounds.at(-1)?.outcomes.length ?? 0) > 0
+    return this.newest.length > 0
   }
 
-  /** Whether any work was completed that is not incidental. */
-  get hasServed(): boolean {
-    const serves = ({ result, isIncidental }: Outcome) => result === 'done' && !isIncidental
-    return this.#rounds.some(({ outcomes }) => outcomes.some(serves))
-  }
-
-  get hasFailed(): boolean {
-    return this.#rounds.some(({ worstMs }) => worstMs === FAILED)
+  /** The outcomes of the newest round. */
+  get newest(): readonly Outcome[] {
+    return this.#rounds.at(-1)?.outcomes ?? []
   }
 
   /** Whether anything has failed or has taken longer than that. Much cheaper than `figures`. */

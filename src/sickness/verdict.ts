@@ -34,8 +34,8 @@ export interface Evidence {
   readonly isLasting?: boolean
   /** The member was cut off, and not for the first time: see `CutOffs`. */
   readonly isRepeated?: boolean
-  /** The node has served no client, whatever else has gone well: see `OwnWork.hasServed`. */
-  readonly isUntested?: boolean
+  /** Whether all requests, calls, messages and alarms of a node's workers have failed. Undefined: there were none. */
+  readonly events?: 'failed' | 'served' | undefined
 }
 
 export interface Situation {
@@ -65,6 +65,8 @@ export class Verdict {
   #roundMs: number | undefined
   /** Whether any work has fared well since the last probation began. */
   #hasDoneWell = false
+  /** `Evidence.events` for all the time since then. */
+  #events: Evidence['events']
 
   round(evidence: Evidence, situation: Situation, nowMs: number): void {
     // The rounds of a member without CPU time are late.
@@ -77,6 +79,7 @@ export class Verdict {
       this.#pause(situation, mustReturn, nowMs)
       return
     }
+    if (this.#events !== 'served') this.#events = evidence.events ?? this.#events
     this.#count(situation.isExcused ? undefined : evidence, rounds)
     const isAccused = !situation.isExcused && evidence.level !== 'well'
     const isClear = isAccused && evidence.level === 'clear'
@@ -100,12 +103,17 @@ export class Verdict {
     this.#returnedMs = Number.NEGATIVE_INFINITY
   }
 
+  /** Workers open, commit and run their timers also on a node where all their events fail. */
+  get #isProven(): boolean {
+    return this.#hasDoneWell && this.#events !== 'failed'
+  }
+
   #count(evidence: Evidence | undefined, rounds: number): void {
     const excess = evidence?.excess
     const isGood = evidence?.level === 'well' && excess !== undefined
-    this.#hasDoneWell ||= isGood && !evidence.isUntested
+    this.#hasDoneWell ||= isGood
     // A probation has little work, so its few failures add up until any work has fared well.
-    const fading = this.sickness === 'returning' && !this.#hasDoneWell ? 0 : rounds
+    const fading = this.sickness === 'returning' && !this.#isProven ? 0 : rounds
     if (evidence === undefined && this.sickness === undefined) this.score = 0
     else if (evidence?.isLasting || evidence?.isRepeated) this.score = SCORE_MAX
     else if (excess === undefined) this.score -= IDLE_FADE_PER_ROUND * fading
@@ -143,11 +151,12 @@ export class Verdict {
     this.untilMs = nowMs + PROBATION_MS
     this.#returnedMs = nowMs
     this.#hasDoneWell = false
+    this.#events = undefined
   }
 
   /** At its end, a probation fails only if all work in it has been bad. A member without work cannot be blamed. */
   #endProbationIfDue(situation: Situation, nowMs: number): void {
-    const endsOnTime = this.#hasDoneWell || (this.score === 0 && situation.hasSickPeer)
+    const endsOnTime = this.#isProven || (this.score === 0 && situation.hasSickPeer)
     if (nowMs < this.untilMs + (endsOnTime ? 0 : LONGER_PROBATION_MS)) return
     if (this.#hasDoneWell || this.score === 0) this.#recover(nowMs)
     else this.#relapse(situation, nowMs)

@@ -33,8 +33,6 @@ export class OwnWork {
   /** Of a front: the figures of ten to twenty seconds ago, and the newer ones that will replace them. */
   #past: readonly ReadonlyMap<string, Figures>[] = []
   #pastMs = Number.NEGATIVE_INFINITY
-  /** When a window last had a failure. */
-  #failedMs = Number.NEGATIVE_INFINITY
 
   constructor(role: 'node' | 'front') {
     this.#role = role
@@ -47,7 +45,6 @@ export class OwnWork {
   /** `isTroubled`: these figures must not become the yardstick. */
   endRound(nowMs: number, isTroubled: boolean): void {
     this.#windows.endRound(nowMs)
-    if (this.#windows.used.some(([, { hasFailed }]) => hasFailed)) this.#failedMs = nowMs
     if (this.#role === 'node' || isTroubled || nowMs - this.#pastMs < WINDOW_MS) return
     const now = new Map(this.#reported().map(([name, { figures }]) => [name, figures]))
     this.#past = [...this.#past.slice(-1), now]
@@ -68,13 +65,13 @@ export class OwnWork {
     return [...this.#windows.byName.values()].some(({ hasNewWork }) => hasNewWork)
   }
 
-  /**
-   * Whether the node has served a client in the last seconds. Commits do not show that, because `start` may write.
-   * Only fronts see tasks, but they also count a message whose turn has failed, and report it a little longer.
-   */
-  hasServed(isUsedByFronts: boolean, nowMs: number): boolean {
-    if (isUsedByFronts && nowMs - this.#failedMs >= WINDOW_MS) return true
-    return this.#windows.used.some(([name, { hasServed }]) => name !== COMMITS && hasServed)
+  /** Of a node: see `Evidence.events`. */
+  get events(): Evidence['events'] {
+    const events = [...this.#windows.byName.values()]
+      .flatMap(({ newest }) => newest)
+      .filter(({ kind, isIncidental }) => kind !== COMMITS && !isIncidental)
+    if (events.length === 0) return undefined
+    return events.every(({ result }) => result === 'failed') ? 'failed' : 'served'
   }
 
   typicalMsOf(name: string): number | undefined {

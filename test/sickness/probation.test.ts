@@ -81,17 +81,23 @@ t.test('a front that takes failed messages for good does not hide them', async (
   t.equal(end, 'out')
 })
 
-t.test('good tasks, which only fronts see, end a probation on time', async (t) => {
-  const onlyTasks = probation(() => ({ isWellAtFront: true }))
-  t.same(onlyTasks, ['well', 30])
-  const afterFailure = probation((second) => ({
-    work: second === 0 && FAILED,
-    isWellAtFront: true,
-  }))
-  t.same(afterFailure, ['well', 30])
+t.test('a probation ends on time if no event fails, or if any event is served', async (t) => {
+  const chore: Work = { ...GOOD, isIncidental: true }
+  const plans: Record<string, Plan> = {
+    'only tasks': () => ({ isWellAtFront: true }),
+    'idle workers': (second) => ({ work: second === 0 && chore }),
+    'a close that throws': (second) => ({
+      work: second === 5 ? { ...chore, result: 'failed' } : chore,
+    }),
+    'a retry': (second) => ({ work: second === 5 ? FAILED : second === 6 && GOOD }),
+    'a long call': (second) => ({
+      work: second === 5 ? FAILED : second === 6 && { ...GOOD, result: 'open' },
+    }),
+  }
+  for (const [name, plan] of Object.entries(plans)) t.same(probation(plan), ['well', 30], name)
 })
 
-t.test('good events count also if they follow a failure at once', async (t) => {
-  const end = probation((second) => ({ work: second === 5 ? FAILED : second === 6 && GOOD }))
-  t.same(end, ['well', 30])
+t.test('a single failed event only prolongs a probation', async (t) => {
+  const end = probation((second) => ({ work: second === 5 && FAILED, isWellAtFront: true }))
+  t.same(end, ['well', 120])
 })

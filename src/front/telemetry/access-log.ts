@@ -92,7 +92,7 @@ class AccessFile {
   readonly #destination: ReturnType<typeof pino.destination>
   #rotation: NodeJS.Timeout | undefined
   #inode: number | undefined
-  #isIncidental = true
+  #isOpening = true
   /** On a file system that stalls, each further call would take another thread of libuv's pool. */
   #isLooking = false
   #warnedMs = Number.NEGATIVE_INFINITY
@@ -135,22 +135,22 @@ class AccessFile {
 
   async #remember(): Promise<void> {
     this.#inode = await inodeOf(this.#file)
-    this.#isIncidental = false
+    this.#isOpening = false
   }
 
   async #followRotation(): Promise<void> {
-    if (this.#isIncidental || this.#isLooking) return
+    if (this.#isOpening || this.#isLooking) return
     this.#isLooking = true
     const inode = await inodeOf(this.#file)
     this.#isLooking = false
-    if (this.#isIncidental || (inode !== undefined && inode === this.#inode)) return
-    this.#isIncidental = true
+    if (this.#isOpening || (inode !== undefined && inode === this.#inode)) return
+    this.#isOpening = true
     try {
       // The folder may be missing for some time. Until it exists again, lines go to the old file.
       await createFile(this.#file)
       this.#destination.reopen()
     } catch (thrown) {
-      this.#isIncidental = false
+      this.#isOpening = false
       this.#warn(
         (thrown as Error).message,
         'the access log cannot be opened again yet; the front keeps trying',

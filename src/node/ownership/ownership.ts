@@ -133,7 +133,7 @@ export class Ownership {
     return this.#opening.keys()
   }
 
-  isIncidental(id: WorkerId): boolean {
+  isOpening(id: WorkerId): boolean {
     return this.#opening.has(formatWorkerId(id))
   }
 

@@ -30,7 +30,7 @@ interface ReleasesInit {
    * after the news of its release, and the node would send requests to a host that does not have it.
    */
   readonly inUse: () => Iterable<string>
-  readonly isIncidental: (id: WorkerId) => boolean
+  readonly isOpening: (id: WorkerId) => boolean
 }
 
 /**
@@ -102,7 +102,7 @@ export class Releases {
 
   async #forget(host: HostProcess): Promise<Release[]> {
     const { open } = this.#deps
-    const { node, sleepersMax, inUse, isIncidental } = this.#init
+    const { node, sleepersMax, inUse, isOpening } = this.#init
     const incarnation = this.#init.incarnation()
     if (incarnation === 0) return []
     const order = { keep: sleepersMax(host), limit: BATCH_MAX, except: [...inUse(), ...this.#kept] }
@@ -112,7 +112,7 @@ export class Releases {
       host.workers.gone(id)
       open.gone(host, id, false)
       // The host may already have the order to open it under this epoch.
-      if (isIncidental(id)) continue
+      if (isOpening(id)) continue
       open.retireEpoch(id, epoch)
       releases.push({ ...sleeper, node, incarnation })
     }
