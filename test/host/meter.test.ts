@@ -115,3 +115,24 @@ t.test('a worker has brought trouble until its turns have been good for a while'
   woken.onTurnEnded(true)
   t.notOk(woken.hasBroughtTrouble, 'new trouble counts for the node')
 })
+
+t.test(
+  'one long turn is not most turns, although the others wait until the next report',
+  async (t) => {
+    const clock = new VirtualClock()
+    const work = new HostWork()
+    const meter = new WorkerMeter({ clock, work })
+    const report = (...turnsMs: number[]): boolean => {
+      for (const ms of turnsMs) {
+        const startedMs = clock.nowMs()
+        clock.runUntil(startedMs + ms)
+        meter.ran(startedMs)
+      }
+      return work.takeBlocking()
+    }
+    const oneWorker = [report(1, 1, 1), report(900), report(1, 1), report(), report(900)]
+    t.same(oneWorker, [false, false, false, false, false])
+    const slowDisk = [report(1, 1, 1, 1, 1), report(900), report(900), report(900)]
+    t.same(slowDisk, [false, false, true, true])
+  },
+)

@@ -130,7 +130,8 @@ export class HostWork {
   /** Whether most turns since the last call have blocked the event loop. */
   takeBlocking(): boolean {
     const doMostBlock = this.blockingLead > 0
-    this.blockingLead = 0
+    // A long turn is often alone in its report, because the others wait for it. A quick turn of before outweighs it.
+    this.blockingLead = this.blockingLead < 0 ? -1 : 0
     return doMostBlock
   }
 
