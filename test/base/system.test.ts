@@ -13,9 +13,10 @@ import { SameThreadWorker, startEarly, startThread } from '../../src/base/thread
 
 const FILES = fileURLToPath(new URL('../../src/base/files.ts', import.meta.url))
 
-t.test('large temporary files are on a disk if the system has one', async (t) => {
-  const isRoot = process.getuid?.() === 0
-  if (process.platform !== 'linux' || !isRoot) return t.pass('needs root on Linux')
+const isRoot = process.getuid?.() === 0
+const skip = (process.platform !== 'linux' || !isRoot) && 'needs root on Linux'
+
+t.test('large temporary files are on a disk if the system has one', { skip }, async (t) => {
   /** Where they are, after these folders came into memory. */
   const found = (inMemory: readonly string[], env: NodeJS.ProcessEnv = {}): string => {
     const code = `
@@ -30,7 +31,6 @@ t.test('large temporary files are on a disk if the system has one', async (t) =>
   t.equal(found(['/tmp']), '/var/tmp')
   t.equal(found(['/tmp', '/var/tmp']), '/tmp')
   t.equal(found(['/tmp'], { TMPDIR: '/tmp' }), '/tmp', 'the operator decides')
-  return undefined
 })
 
 t.test('a port that only root may use', async (t) => {

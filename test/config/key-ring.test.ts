@@ -129,7 +129,7 @@ t.test('a key that stands in the configuration is not changed by command', async
 
 t.test(
   'a key file of root may be readable by its group',
-  { skip: process.getuid?.() !== 0 },
+  { skip: process.getuid?.() !== 0 && 'needs root' },
   async (t) => {
     const paths = configFolder(t.testdir(), { config: `${CONFIG}keyFile: ./aries.key\n` })
     const file = join(dirname(paths.config), 'aries.key')

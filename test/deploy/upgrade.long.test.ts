@@ -85,6 +85,7 @@ for (const [command, flags] of [
         readlinkSync(`/proc/${(await front.status()).pid}/exe`),
         realpathSync(at('2.0.0/libexec/node')),
       )
+    else t.pass('it runs on the Node of the new release', { skip: 'needs /proc' })
 
     install('missing')
     t.match(

@@ -123,8 +123,9 @@ t.test('weights are relative; a host that is not found is left out', async (t) =
 })
 
 const mayMount = process.platform === 'linux' && process.getuid?.() === 0
+const skip = !mayMount && 'needs root on Linux'
 
-t.test('asks the DNS servers that the system uses now', { skip: !mayMount }, async (t) => {
+t.test('asks the DNS servers that the system uses now', { skip }, async (t) => {
   const bind = 'mount --bind "$1" /etc/resolv.conf && shift && exec "$@"'
   const file = join(t.testdir(), 'resolv.conf')
   const use = (servers: string) => writeFileSync(file, `nameserver ${servers}\n`)

@@ -17,7 +17,7 @@ t.test(
     const greedy = app.worker('any')
     const takeAll = () =>
       greedy.ask((_, bytes) => Buffer.alloc(bytes, 1).length, { arg: 2 * MEMORY_BYTES })
-    if ((await takeAll()).status === 200) return t.comment('this machine swaps')
+    if ((await takeAll()).status === 200) return t.plan(0, 'this machine swaps')
     await until('it is in quarantine', async () => {
       await takeAll()
       return new RegExp(`${greedy.path} was running when`).test(app.cluster.logs(1_000))

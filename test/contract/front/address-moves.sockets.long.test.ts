@@ -61,8 +61,10 @@ t.test('connections move with their address', { skip }, async (t) => {
       ...(isInstalled('gnutls-cli') && { GnuTLS: await gnutlsClient(t, ADDRESS) }),
       ...(!noBrowser && { Chromium: await browserClient(t, ADDRESS) }),
     }
+    for (const name of ['curl', 'GnuTLS', 'Chromium'])
+      if (!(name in programs)) t.pass(name, { skip: `${name} is not installed` })
     if (isInstalled('nft')) rig.losePackets(ADDRESS, 2)
-    else t.comment('no packets are lost, because nftables is not installed')
+    else t.pass('packets are lost', { skip: 'needs nftables' })
     for (let i = 0; i < 2; i++) {
       const { moved, ended, failure } = await move()
       t.equal(failure, null)

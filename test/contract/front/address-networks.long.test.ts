@@ -143,7 +143,7 @@ t.test('virtual addresses on real networks', { skip }, async (t) => {
 
   await t.test(
     'TLS records are as small as the client has asked',
-    { skip: !isInstalled('openssl') },
+    { skip: !isInstalled('openssl') && 'needs openssl' },
     async (t) => {
       const args = `s_client -quiet -tls1_3 -maxfraglen 4096 -connect ${ADDRESS}:${PORTS.https}`
       const client = spawn('openssl', args.split(' '), { stdio: ['pipe', 'pipe', 'ignore'] })

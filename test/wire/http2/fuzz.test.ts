@@ -47,7 +47,7 @@ function fuzz(name: string, round: (random: Random) => unknown): void {
 }
 
 const port = isCommand('nghttpd') ? await startNghttpd(t) : undefined
-if (!port) t.comment('continuing without nghttpd: apt-get install nghttp2-server')
+if (!port) t.pass('nghttpd is a peer', { skip: 'needs nghttpd: apt-get install nghttp2-server' })
 
 /** The last connections stay, so that the streams which they still refer to cannot be collected. */
 const kept: ReturnType<typeof serveStrictClient>[] = []

@@ -194,6 +194,7 @@ t.test('a host without temporary files can still offer a worker to others', asyn
   t.equal(fileProof(), undefined)
   process.env['TMPDIR'] = folder
   if (process.platform === 'linux') t.ok(canRead(fileProof()!), 'as soon as it has them again')
+  else t.pass('as soon as it has them again', { skip: 'needs /proc' })
 })
 
 t.test('a copy that is given up ends with its file', async (t) => {
