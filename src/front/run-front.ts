@@ -310,7 +310,7 @@ class RunningFront implements Running {
   }
 
   reportEnded(id: string): void {
-    this.#member.gossip.reportRefused(id)
+    this.#member.gossip.reportRefused(id, true)
   }
 
   /** Whether the front is ready, and notes for the operator. */

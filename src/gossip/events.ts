@@ -49,7 +49,8 @@ export type GossipEvent =
   | { readonly type: 'load'; readonly load: LoadVector }
   | { readonly type: 'meta'; readonly meta: Partial<MemberMeta> }
   | ({ readonly type: 'map'; readonly mapHash: string } & HeldMap)
-  | ({ readonly type: 'refused' } & Refusal)
+  /** `hasEnded`: the parent of the member's process has seen it end, so the member is not merely starting. */
+  | ({ readonly type: 'refused'; readonly hasEnded?: boolean } & Refusal)
   /** The kernel of the member has accepted a TCP connection. */
   | { readonly type: 'connected'; readonly id: string }
   /** A node that is not in the map wants to join; see `GossipDriver.join`. */

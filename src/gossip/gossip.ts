@@ -234,8 +234,8 @@ export class Gossip implements GossipDriver {
     return { counts: this.counts, openedByKey, mapCensus, unreadable, mute }
   }
 
-  reportRefused(id: string): void {
-    this.#handle({ type: 'refused', id })
+  reportRefused(id: string, hasEnded = false): void {
+    this.#handle({ type: 'refused', id, hasEnded })
   }
 
   /** Stops or resumes all sending and receiving, as if the process had stopped. */

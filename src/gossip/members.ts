@@ -244,13 +244,14 @@ export class Members {
   /**
    * One of the member's ports refused a connection. Its process is gone, so there is no suspicion.
    */
-  refuse({ id, boot }: Refusal, nowMs: number): void {
+  refuse({ id, boot, hasEnded }: Refusal & { readonly hasEnded?: boolean }, nowMs: number): void {
     const entry = this.#table.get(id)
     if (!entry || entry === this.self || entry.state === 'left' || entry.refused) return
     // It has started since. A busy process reads the refusal later than the first packets.
     if (boot !== undefined && boot !== entry.boot) return
     // It has just refuted the previous report: its data port opens later than its gossip port.
-    if (entry.state === 'alive' && nowMs - entry.sinceMs < this.#times.probeIntervalMs) return
+    const isNew = entry.state === 'alive' && nowMs - entry.sinceMs < this.#times.probeIntervalMs
+    if (isNew && !hasEnded) return
     entry.refused = true
     if (entry.state === 'unreachable') {
       this.#transitions.push({ entry, before: entry.state })

@@ -165,8 +165,8 @@ export interface Membership {
   onChange(listener: (change: MemberChange) => void): () => void
   setLoad(load: LoadVector): void
   setMeta(meta: Partial<MemberMeta>): void
-  /** Reports that the data port of the member refused a connection. */
-  reportRefused(id: string): void
+  /** Reports that the data port of the member refused a connection, or with `hasEnded` that its process has ended. */
+  reportRefused(id: string, hasEnded?: boolean): void
 }
 
 /** Numbers of datagrams since the start. */

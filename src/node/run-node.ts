@@ -176,7 +176,7 @@ class RunningNode implements Running {
   }
 
   reportEnded(id: string): void {
-    this.#member.gossip.reportRefused(id)
+    this.#member.gossip.reportRefused(id, true)
   }
 
   #makeNode(): Node {

@@ -224,6 +224,14 @@ t.test('a refused data port makes a member unreachable at once', async (t) => {
   t.equal(made.state('n1'), 'alive 0.1')
 })
 
+t.test('the end of a process counts although its member has only just started', async (t) => {
+  const made = startedBench(4)
+  made.handle({ type: 'refused', id: 'n3' })
+  t.equal(made.state('n3'), 'alive 0.1', 'its data port may not be open yet')
+  made.handle({ type: 'refused', id: 'n3', hasEnded: true })
+  t.equal(made.state('n3'), 'unreachable 0.1')
+})
+
 t.test('a connection that was refused before a member started proves nothing', async (t) => {
   const made = startedBench(4)
   made.passAnswered(500)

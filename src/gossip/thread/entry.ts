@@ -96,7 +96,8 @@ const methods = {
   map: ({ map, leaving }: { map: ClusterMap; leaving: readonly Place[] }) =>
     gossip.setMap(map, leaving),
   keys: ({ keys }: { keys: readonly string[] }) => gossip.setKeys(keys),
-  refused: ({ id }: { id: string }) => gossip.reportRefused(id),
+  refused: ({ id, hasEnded }: { id: string; hasEnded: boolean }) =>
+    gossip.reportRefused(id, hasEnded),
   join: ({ node }: { node: JoinedNode }) => gossip.join(node),
   tell: ({ notices }: { notices: readonly Notice[] }) => gossip.tell(notices),
   probe: ({ id }: { id: string }) => gossip.probe(id),

@@ -252,8 +252,8 @@ export class ThreadedGossip implements GossipDriver {
     this.#thread?.tell('keys', { keys })
   }
 
-  reportRefused(id: string): void {
-    this.#thread?.tell('refused', { id })
+  reportRefused(id: string, hasEnded = false): void {
+    this.#thread?.tell('refused', { id, hasEnded })
   }
 
   join(node: JoinedNode): void {
