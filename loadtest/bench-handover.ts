@@ -66,7 +66,8 @@ async function planned(name: string, system: System, options: Options): Promise<
     const moves = Math.ceil((options.seconds * 1_000) / MOVE_INTERVAL_MS)
     for (let move = 1; move <= moves; move++) {
       progress(`${name}: move ${move} of ${moves}`)
-      await Promise.all([system.handOver(await holderOf(system)), sleep(MOVE_INTERVAL_MS)])
+      const holder = await holderOf(system)
+      await Promise.all([system.handOver(holder), sleep(MOVE_INTERVAL_MS)])
     }
     await Promise.all(crowds.map((crowd) => crowd.finish()))
     return crowds.map(({ clients }, i) => {

@@ -65,8 +65,7 @@ export type UpstreamsRoute = Extract<Route, { upstreams: unknown }>
 
 /** An entry of any list of upstreams. */
 export type WeighedEntry =
-  | string
-  | { readonly url: string | readonly string[]; readonly weight?: number | undefined }
+  string | { readonly url: string | readonly string[]; readonly weight?: number | undefined }
 
 export function urlsOf(entry: WeighedEntry): readonly string[] {
   return typeof entry === 'string' ? [entry] : [entry.url].flat()

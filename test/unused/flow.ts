@@ -1,5 +1,5 @@
 /** Which literals an expression can have as its value. A list stands for its elements, in their order. */
-import * as ts from 'typescript/unstable/ast'
+import * as ts from 'typescript/ast'
 import { nameOf, nodesOf, type Sources, textOf } from './sources.ts'
 
 export type Call = ts.CallExpression | ts.NewExpression

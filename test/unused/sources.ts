@@ -1,20 +1,12 @@
 /** The code that the tests of the contract reach, as syntax trees. */
-import { dirname, join, parse, resolve } from 'node:path'
-import * as ts from 'typescript/unstable/ast'
-import { API } from 'typescript/unstable/sync'
+import { dirname, parse, resolve } from 'node:path'
+import * as ts from 'typescript/ast'
+import { API } from 'typescript/sync'
 
 /** Parses the files, without what they import. */
 export function parseFiles(files: readonly string[]): Files {
-  const project = join(import.meta.dirname, 'tsconfig.syntax.json')
-  const compilerOptions = { noResolve: true, noLib: true, types: [] }
-  const text = JSON.stringify({ compilerOptions, files })
-  const api = new API({
-    fs: {
-      readFile: (file) => (file === project ? text : undefined),
-      fileExists: (file) => file === project || undefined,
-    },
-  })
-  const { program } = api.updateSnapshot({ openProjects: [project] }).getProject(project)!
+  const api = new API()
+  const program = api.createProgram(files, { noResolve: true, noLib: true, types: [] })
   const names = new Set(files)
   return {
     names,
@@ -63,13 +55,13 @@ export function moduleOf(specifier: ts.ImportSpecifier): string {
 export class Sources {
   readonly nodes: ts.Node[] = []
   readonly #files: Files
+  readonly #declarations: Declarations
   readonly #reached = new Set<ts.Node>()
-  readonly #found = new Map<ts.Node, ts.Node | undefined>()
-  readonly #scopes = new Map<ts.Node, Map<string | undefined, ts.Node>>()
 
   /** `files`: the tests of the contract, and all helpers and fixtures. */
   constructor(files: Files, contract: string) {
     this.#files = files
+    this.#declarations = new Declarations(files)
     const tests = [...files.names].filter((name) => name.endsWith('.test.ts'))
     const others = [...files.names].filter((name) => !name.endsWith('.test.ts'))
     const byStem = Map.groupBy(others, (name) => parse(name).name)
@@ -99,8 +91,23 @@ export class Sources {
     if (!ts.isImportDeclaration(statement)) nodesOf(statement, this.nodes)
   }
 
-  /** Follows imports of files. For a name of a package, it is the specifier of the import. */
   declarationOf(identifier: ts.Identifier): ts.Node | undefined {
+    return this.#declarations.of(identifier)
+  }
+}
+
+/** Finds where the names of the files are declared. */
+export class Declarations {
+  readonly #files: Files
+  readonly #found = new Map<ts.Node, ts.Node | undefined>()
+  readonly #scopes = new Map<ts.Node, Map<string | undefined, ts.Node>>()
+
+  constructor(files: Files) {
+    this.#files = files
+  }
+
+  /** Follows imports of files. For a name of a package, it is the specifier of the import. */
+  of(identifier: ts.Identifier): ts.Node | undefined {
     if (!this.#found.has(identifier)) this.#found.set(identifier, this.#find(identifier))
     return this.#found.get(identifier)
   }

@@ -2,7 +2,7 @@
 import { globSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Command } from 'commander'
-import * as ts from 'typescript/unstable/ast'
+import * as ts from 'typescript/ast'
 import { parse } from 'yaml'
 import { ERRORS } from '../../src/base/errors.ts'
 import { buildProgram } from '../../src/cli/program.ts'

@@ -2,9 +2,7 @@
 import type { AssetSettings } from '../wrangler/project.ts'
 
 export type AssetLocation =
-  | { readonly file: string; readonly status: 200 | 404 }
-  | { readonly redirect: string }
-  | undefined
+  { readonly file: string; readonly status: 200 | 404 } | { readonly redirect: string } | undefined
 
 /** Whether there is such a file. Paths are decoded and begin with `/`. */
 type FileExists = (file: string) => Promise<boolean>

@@ -33,8 +33,7 @@ export type Answer = Outcome & { readonly link?: string; readonly isLost?: true 
 
 /** Messages from an object to its caller. */
 export type ObjectMessage =
-  | { readonly n: number; readonly call: Call }
-  | { readonly released: number }
+  { readonly n: number; readonly call: Call } | { readonly released: number }
 
 /** The methods of an object's worker for callers. Members of other versions call them, too. */
 export interface ObjectCalls {

@@ -6,8 +6,7 @@ import { parentPort, workerData } from 'node:worker_threads'
 import type { Area, Listed, Scores, Situation } from './situation.ts'
 
 export type Question =
-  | { readonly area: Area }
-  | { readonly area: Area; readonly name: string; readonly seed: number }
+  { readonly area: Area } | { readonly area: Area; readonly name: string; readonly seed: number }
 export type Reply = { readonly value: Listed[] | Scores } | { readonly error: string }
 
 /** Releases up to 0.7.0 have no folder `areas/`. These exports name their situations. */

@@ -32,9 +32,7 @@ export interface Commit extends Changes {
 
 /** Calls that the thread runs together and answers with one message. All writes of a batch share one transaction. */
 export type Batch =
-  | { readonly reads: readonly Call[] }
-  | { readonly writes: readonly Call[] }
-  | Commit
+  { readonly reads: readonly Call[] } | { readonly writes: readonly Call[] } | Commit
 
 export type ToThread =
   | { readonly batch: Batch; readonly number: number }
