@@ -37,6 +37,7 @@ import {
 import { freePorts } from '../test/helpers/ports.ts'
 import { startPostgres } from '../test/helpers/postgres.ts'
 import { until } from '../test/helpers/until.ts'
+import { wholeNumber } from './options.ts'
 import { progress } from './report.ts'
 
 const HERE = fileURLToPath(new URL('..', import.meta.url))
@@ -86,6 +87,7 @@ interface Options {
   readonly to: string
   readonly inPlace?: true
   readonly patient?: true
+  readonly edition?: number
   readonly store: 'sqlite' | 'postgres'
 }
 
@@ -169,6 +171,7 @@ class Project {
 
   #configure(): void {
     const config = {
+      edition: this.#options.edition,
       map: './cluster.yaml',
       key: 'the key of an upgraded cluster',
       store: this.#store,
@@ -317,6 +320,7 @@ const options = new Command('upgrade')
   .option('--to <folder>', 'checkout of the later release', HERE)
   .option('--in-place', 'replace the files as `npm install` does, instead of switching a link')
   .option('--patient', 'use long time limits, for a busy machine')
+  .option('--edition <n>', 'the edition of the configuration', wholeNumber)
   .addOption(new Option('--store <name>').choices(['sqlite', 'postgres']).default('sqlite'))
   .parse()
   .opts<Options>()

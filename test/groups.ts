@@ -19,7 +19,11 @@ const GROUPS = [
   'test/worker/{client-values,content-coding,counter,memory-socket,request,result-stream,shop,state,value-text}.test.ts',
 ]
 
-/** The files of each process, by the pattern of their group or the name of a single file. */
-export function inProcesses(files: readonly string[]): Map<string, string[]> {
-  return Map.groupBy(files, (file) => GROUPS.find((group) => matchesGlob(file, group)) ?? file)
+/** The units of each process, in the order of their first. */
+export function inProcesses<Unit extends { readonly name: string; readonly runsAlone: boolean }>(
+  units: readonly Unit[],
+): Unit[][] {
+  const groupOf = ({ name, runsAlone }: Unit): string =>
+    (!runsAlone && GROUPS.find((group) => matchesGlob(name, group))) || name
+  return [...Map.groupBy(units, groupOf).values()]
 }

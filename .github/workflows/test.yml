@@ -20,7 +20,7 @@ jobs:
         os: [ubuntu-24.04, ubuntu-24.04-arm, macos-15]
         node: [24, 26]
     runs-on: ${{ matrix.os }}
-    timeout-minutes: 90
+    timeout-minutes: 45
     steps:
       - uses: actions/checkout@v5
         with:
@@ -39,12 +39,10 @@ jobs:
       - if: runner.os == 'Linux'
         run: sudo .ci/install-programs
       - run: npm run check
-      - if: runner.os == 'Linux'
-        run: npm run test:promises -- --quick
       # On Ubuntu, only root may make cgroups and network namespaces. This step is the last, because it leaves files of root.
-      - name: Run the long tests as root
+      - name: Run the long tests of the gate as root
         if: runner.os == 'Linux'
         run: |
           # Some tests start programs as other users, who must reach the checkout.
           chmod o+x "$HOME"
-          sudo env "PATH=$PATH:/usr/sbin" npm run test:long
+          sudo env "PATH=$PATH:/usr/sbin" npm run test:gate

@@ -1,7 +1,11 @@
 /** The rules that choose the black-box tests of a release. */
+import { hash } from 'node:crypto'
 import { existsSync, globSync } from 'node:fs'
-import { basename, dirname, join } from 'node:path'
-import { COMMAND, isSince, type Release, ROOT, read } from './releases.ts'
+import { dirname, join } from 'node:path'
+import { MARK } from '../alone.ts'
+import { type Assertion, missing, readAssertions, stemOf } from './assertions.ts'
+import { builtClient } from './builds.ts'
+import { type Build, COMMAND, isSince, type Release, ROOT, read } from './releases.ts'
 
 /** Tests run command lines in a thread by this module. */
 export const COMMAND_LINE = 'src/cli/command-line.ts'
@@ -27,11 +31,6 @@ export interface OldTest {
   readonly file: string
   /** The version and the file: `0.2.0 test/cli/run.test.ts`. */
   readonly name: string
-  /**
-   * It is the oldest form of a test that no release calls long. Forms since 0.4.0 never count: today's contract has
-   * them, and they differ from it as soon as one of their races is mended.
-   */
-  readonly isQuick: boolean
   /** It tests failure detection with the times of production, or rebalancing, so nothing may run beside it. */
   readonly runsAlone: boolean
   /** The modules of the release's `src/` that it loads. */
@@ -100,10 +99,8 @@ function fingerprint(folder: string, file: string): string {
 }
 
 const filesOf = (cwd: string): string[] => globSync('test/**/*.test.ts', { cwd }).toSorted()
-const sourceOf = ({ modules }: Release, name: string): string | undefined =>
+const sourceOf = ({ modules }: Build, name: string): string | undefined =>
   modules.find((each) => each.name === name)?.source
-/** What stays of the name of a test when it moves, or becomes long. */
-const stemOf = (file: string): string => basename(file).split('.')[0]!
 
 /** The tests that use the command or `aries/testing`, and import nothing else of `src/` than what users import. */
 export function blackBoxTests(release: Release): BlackBoxTest[] {
@@ -123,40 +120,79 @@ export function blackBoxTests(release: Release): BlackBoxTest[] {
   })
 }
 
-/** The black-box tests of the releases, without those that today's suite or a later release has, too. */
-export function chooseTests(releases: readonly Release[]): OldTest[] {
-  const seen = new Set(filesOf(ROOT).map((file) => fingerprint(ROOT, file)))
-  const names = new Set(releases.flatMap(({ folder }) => filesOf(folder)))
+/** The hash of the build's `aries/client`, if the test uses it. With another client, it is another test. */
+function clientOf(build: Build, used: readonly string[]): string {
+  const isUsed = used.some((each) => each === sourceOf(build, 'aries/client'))
+  return isUsed ? hash('sha1', read(builtClient(build)!)) : ''
+}
+
+/** What the tests assert, each with the modules that assert for it. */
+function assertionsOf(build: Build, folder: string, files: readonly string[]): Assertion[][] {
+  const uses = files.map((file) => outsideSources(folder, file))
+  const modules = [...new Set(uses.flat())].filter((each) => !isSource(each))
+  const byFile = readAssertions(folder, modules)
+  return uses.map((used) => {
+    const client = clientOf(build, used)
+    return used
+      .flatMap((each) => byFile.get(each) ?? [])
+      .map((each) => (each.file === used[0] ? { ...each, settings: each.settings + client } : each))
+  })
+}
+
+/**
+ * The black-box tests of the releases that have to run. A test is left out if today's suite, or a chosen test of a later
+ * release, makes each of its assertions under the same settings and with the same client.
+ */
+export function chooseTests(releases: readonly Release[], today: Build): OldTest[] {
+  const files = filesOf(ROOT)
+  const printOf = (build: Build, folder: string, file: string): string =>
+    fingerprint(folder, file) + clientOf(build, outsideSources(folder, file))
+  const seen = new Set(files.map((file) => printOf(today, ROOT, file)))
+  const made = new Set(assertionsOf(today, ROOT, files).flat())
+  const keyOf = ({ demand, settings }: Assertion): string => `${demand} under ${settings}`
   // The newest release comes first, so the older forms of a test find its name here.
   const impatient = new Set<string>()
   const rebalancing = new Set(
-    filesOf(ROOT)
-      .filter((file) => textOf(ROOT, file).includes(REBALANCING))
-      .map(stemOf),
+    files.filter((file) => textOf(ROOT, file).includes(REBALANCING)).map(stemOf),
   )
   // Up to 0.7.0, this test waits for rebalancing to fill a node, and saturated nodes move no idle workers.
   rebalancing.add('planned')
-  const tests = releases.flatMap((release) => {
+  return releases.flatMap((release) => {
     const { folder, version } = release
-    return blackBoxTests(release).flatMap(({ file, used, borrowed }) => {
+    const candidates = blackBoxTests(release).flatMap(({ file, used, borrowed }) => {
       const isImpatient = isSince(release, '0.5.0')
         ? used.some((each) => textOf(folder, each).includes(PRODUCTION_TIMES))
         : used.includes(CLUSTER_HELPER) && impatient.has(stemOf(file))
       if (isImpatient) impatient.add(stemOf(file))
-      const runsAlone =
-        isImpatient || (used.includes(CLUSTER_HELPER) && rebalancing.has(stemOf(file)))
-      // With another client, it is another test.
-      const usesClient = used.some((each) => each === sourceOf(release, 'aries/client'))
-      const print = fingerprint(folder, file) + (usesClient ? version : '')
+      const hasMark = isSince(release, '0.8.0')
+        ? used.some((each) => !isSource(each) && MARK.test(textOf(folder, each)))
+        : used.includes(CLUSTER_HELPER) && rebalancing.has(stemOf(file))
+      // Most files are unchanged, and need not be parsed.
+      const print = printOf(release, folder, file)
       if (seen.has(print)) return []
       seen.add(print)
       const sources = reach(folder, borrowed, () => true)
-      return { release, file, name: `${version} ${file}`, runsAlone, sources }
+      return {
+        release,
+        file,
+        name: `${version} ${file}`,
+        runsAlone: isImpatient || hasMark,
+        sources,
+      }
     })
-  })
-  return tests.map((test) => {
-    const isLong = names.has(test.file.replace(/(\.long)?\.test\.ts$/, '.long.test.ts'))
-    const oldest = tests.findLast(({ file }) => basename(file) === basename(test.file))
-    return { ...test, isQuick: !isLong && test === oldest && !isSince(test.release, '0.4.0') }
+    const asserted = assertionsOf(
+      release,
+      folder,
+      candidates.map(({ file }) => file),
+    )
+    const present = [...made]
+    return candidates.flatMap((test, i) => {
+      const own = asserted[i]!
+      const lost = missing(own, present, keyOf)
+      // Nobody can tell what a test promises in which no assertion is found.
+      if (own.length > 0 && lost.length === 0) return []
+      for (const each of own) made.add(each)
+      return test
+    })
   })
 }

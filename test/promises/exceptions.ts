@@ -1,4 +1,4 @@
-/** All that `npm run test:promises` excuses. A difference that is not found fails, too, as does a patch that matches nothing. */
+/** All that the checks of the promises excuse. A difference that is not found fails, too, as does a patch that matches nothing. */
 
 interface Difference {
   readonly why: string
@@ -47,16 +47,13 @@ export const DIFFERENCES: readonly Difference[] = [
     why: 'A change that the store had certainly refused got 502, outcome unknown. It gets 503.',
     where: {
       '0.3.0 test/e2e/store-trouble.long.test.ts': ['lost-store.ts:30', 'lost-store.ts:31'],
-      '0.2.0 test/e2e/store-trouble.long.test.ts': ['lost-store.ts:30', 'lost-store.ts:31'],
     },
   },
   {
     why: 'An outage of the store closed all workers, and the spare host took over. Their host stays.',
     where: {
       '0.5.0 test/contract/cluster/store-trouble.long.test.ts': [110],
-      '0.4.0 test/contract/cluster/store-trouble.long.test.ts': [109],
       '0.3.0 test/e2e/store-trouble.long.test.ts': [89],
-      '0.2.0 test/e2e/store-trouble.long.test.ts': [89],
     },
   },
   {
@@ -72,10 +69,6 @@ export const DIFFERENCES: readonly Difference[] = [
   {
     why: 'HTTP/2: a request went on without an invalid header, such as its condition. It gets 400, as in HTTP/1.1.',
     where: { '0.4.0 test/contract/front/http2/strict.test.ts': [87] },
-  },
-  {
-    why: '`Response.json(undefined)` threw in a project. It sends `undefined`, as workerd does.',
-    where: { '0.3.0 test/cloudflare/stores.long.test.ts': ['"undefined" is not valid JSON'] },
   },
   {
     why: '`ps --all` called a node gone that had only been restarted.',
@@ -136,11 +129,8 @@ export const DIFFERENCES: readonly Difference[] = [
     where: { '0.1.0 test/cli/dev.test.ts': [49, 60, 120, 123, 126] },
   },
   {
-    why: 'The test expects a new project to name the checkout of the test, and to be that of its own guide. Since 0.7.0, a new project has `deploy.trialMs`, and since 0.8.0 `edition`.',
-    where: {
-      '0.7.0 test/contract/cli/init.long.test.ts': [51, 143],
-      '0.6.0 test/contract/cli/init.long.test.ts': [51, 136],
-    },
+    why: 'The case was skipped without a reason where openssl is missing. It is skipped there with the reason.',
+    where: { '0.8.0 assertions': ['test/contract/front/address-networks.long.test.ts:151'] },
   },
 ]
 
@@ -228,11 +218,3 @@ export const PATCHES: readonly Patch[] = [
   CODE_FIRST,
   TODAYS_BUILD,
 ]
-
-/** Short tests that `--quick` leaves out. They cannot be mended in git. */
-export const NOT_QUICK: Readonly<Record<string, string>> = {
-  '0.3.0 test/cloudflare/packages.test.ts':
-    'race: on a busy machine, members seem dead to each other',
-  '0.3.0 test/e2e/door.test.ts': 'race: on a busy machine, members seem dead to each other',
-  '0.1.0 test/e2e/demo.test.ts': 'race: a task has to fill its heap within its timeout of 10 s',
-}

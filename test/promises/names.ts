@@ -1,6 +1,6 @@
 /** Every name in the generated references and schemas of a release is in today's. Other tests keep those current. */
-import { globSync } from 'node:fs'
-import { basename } from 'node:path'
+import { existsSync, globSync } from 'node:fs'
+import { basename, join } from 'node:path'
 import type { Test } from 'tap'
 import { type Build, read } from './releases.ts'
 import { judge } from './verdict.ts'
@@ -72,12 +72,25 @@ function fieldsIn(page: string): string[] {
   return shapes.flatMap(([, name]) => of(name!).map((field) => `${name}.${field}`))
 }
 
+/** The defaults that depend on the edition, which the schemas do not have. A release before 0.8.0 has no editions. */
+function editionDefaultsOf(folder: string): string[] {
+  const page = join(folder, 'docs/reference/editions.md')
+  const rows = existsSync(page)
+    ? read(page).matchAll(/^\| \[`(\w+)`\]\S+ \| (.*?) \| (.*?) \|/gm)
+    : []
+  return Array.from(rows).flatMap(([, name, ...defaults]) =>
+    defaults.map((value, i) => `${name} defaults to ${value} in edition ${i + 1}`),
+  )
+}
+
 function namesOf({ folder }: Build): Record<string, string[]> {
   const page = (name: string): string => read(folder, `docs/reference/${name}.md`)
   return {
-    setting: globSync('config/*.schema.json', { cwd: folder }).flatMap((file) => [
-      ...settingsOf(JSON.parse(read(folder, file)) as Schema, basename(file, '.schema.json')),
-    ]),
+    setting: globSync('config/*.schema.json', { cwd: folder })
+      .flatMap((file) => [
+        ...settingsOf(JSON.parse(read(folder, file)) as Schema, basename(file, '.schema.json')),
+      ])
+      .concat(editionDefaultsOf(folder)),
     command: commandsIn(page('cli')),
     variable: all(page('cli'), /\b(ARIES_(?!E_)\w+)/g),
     error: all(page('errors'), /^\| `(ARIES_E_\w+)` \| (\d+)/gm),
@@ -90,6 +103,10 @@ function namesOf({ folder }: Build): Record<string, string[]> {
 export function checkNames(t: Test, releases: readonly Build[], today: Build): void {
   const promised = releases.map(namesOf)
   const lost = new Map<string, string>()
+  t.ok(
+    editionDefaultsOf(releases[0]!.folder).length > 0,
+    'the last release has defaults of editions',
+  )
   for (const [kind, present] of Object.entries(namesOf(today))) {
     const lists = promised.map((names) => new Set(names[kind]))
     const counts = lists.map(({ size }) => size)

@@ -1,5 +1,6 @@
 /** Two machines of the release get pushes, and lose their power. Today's code opens their folders and the ledger. */
 import { type ChildProcess, spawn } from 'node:child_process'
+import { hash } from 'node:crypto'
 import { globSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Test } from 'tap'
@@ -12,7 +13,7 @@ import { startPostgres } from '../helpers/postgres.ts'
 import { until } from '../helpers/until.ts'
 import { writeFiles } from '../helpers/write-files.ts'
 import { type Build, COMMAND, type Release, run } from './releases.ts'
-import type { STORES } from './stored-data.ts'
+import type { Variant } from './stored-data.ts'
 
 const KEY = 'the key of machines that are upgraded'
 /** Each has a machine of its own. */
@@ -35,10 +36,15 @@ interface Attempt {
   readonly isCurrent: boolean
 }
 
+/** The path of a script that only this release has, named as Vite does. */
+const scriptOf = (name: string): string =>
+  `public/assets/index-${hash('sha1', name).slice(0, 6)}B4.js`
+
 /** Its worker, its served file and its configuration tell the name. */
-const projectOf = (name: string, web: number) => ({
+const projectOf = (name: string, web: number, edition: number | undefined) => ({
   'package.json': '{ "type": "module" }',
   'config/aries.yaml': JSON.stringify({
+    edition,
     store: `\${STORE}`,
     listeners: [{ http: `127.0.0.1:${web}` }],
     routes: [
@@ -60,6 +66,8 @@ export default class extends Worker {
   }
 }`,
   'public/name.txt': name,
+  'public/index.html': `<!doctype html><script type="module" crossorigin src="/${scriptOf(name)}"></script>`,
+  [scriptOf(name)]: `document.title = '${name}'`,
   large: LARGE,
 })
 
@@ -100,9 +108,9 @@ export async function checkPushedReleases(
   t: Test,
   release: Release,
   today: Build,
-  kind: (typeof STORES)[number],
+  { store: kind, edition }: Variant,
 ): Promise<void> {
-  const folder = `${release.folder}-pushed-${kind}`
+  const folder = `${release.folder}-pushed-${kind}-${edition ?? 1}`
   const project = join(folder, 'project')
   const database = kind === 'PostgreSQL' ? await startPostgres() : undefined
   t.teardown(() => database?.stop())
@@ -127,7 +135,7 @@ export async function checkPushedReleases(
   }
   const push = (build: Build, name: string, files = {}): Promise<Accepted> => {
     const map = { 'config/cluster.yaml': clusterFile(PUSHED_EPOCH) }
-    writeFiles(project, { ...projectOf(name, web), ...map, ...files })
+    writeFiles(project, { ...projectOf(name, web, edition), ...map, ...files })
     return aries(build, 'push', '--trial', '0')
   }
   const ask = async (path: string, method = 'GET'): Promise<string> => {
@@ -181,6 +189,8 @@ export async function checkPushedReleases(
   startMembers(t, today, folder, env)
   await allRespond('/readyz')
   await serves('two', ['one', 'two'], 'after the upgrade')
+  const { status } = await fetch(`http://${host}:${web}/${scriptOf('one')}`)
+  t.equal(status, edition ? 200 : 404, 'only edition 2 keeps the script of the release before')
   t.has(await aries(today, 'status'), { mapEpoch: PUSHED_EPOCH }, 'the pushed cluster file counts')
   t.has(await aries(today, 'releases'), history, 'the history is whole')
   t.has(

@@ -8,6 +8,7 @@ import { PATCHES, type Patch } from './exceptions.ts'
 
 /** The newest comes first. */
 export const RELEASES = [
+  { version: '0.8.0', commit: '37b60efe' },
   { version: '0.7.0', commit: '13f7177d' },
   { version: '0.6.0', commit: '7bd04193' },
   { version: '0.5.0', commit: 'f7fa6b91' },
@@ -47,6 +48,14 @@ export function write(file: string, text: string): void {
 
 export function isSince(release: Release, version: Listed['version']): boolean {
   return release.version.localeCompare(version, 'en', { numeric: true }) >= 0
+}
+
+/** The editions that the release knows, with the end of the names of their checks. The first is that without the setting. */
+export function editionsOf(release: Release): { edition: 2 | undefined; suffix: string }[] {
+  const second = isSince(release, '0.8.0')
+    ? [{ edition: 2 as const, suffix: ' with edition 2' }]
+    : []
+  return [{ edition: undefined, suffix: '' }, ...second]
 }
 
 export function missingReleases(): Listed[] {

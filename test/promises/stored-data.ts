@@ -11,6 +11,11 @@ import { type Build, COMMAND, isSince, type Release, run, write } from './releas
 
 export const STORES = ['SQLite', 'PostgreSQL'] as const
 
+export interface Variant {
+  readonly store: (typeof STORES)[number]
+  readonly edition: number | undefined
+}
+
 const KEY = 'the key of a cluster that is upgraded'
 const ONCE = { 'idempotency-key': 'once' }
 /**
@@ -53,9 +58,9 @@ export async function checkStoredData(
   t: Test,
   release: Release,
   today: Build,
-  kind: (typeof STORES)[number],
+  { store: kind, edition }: Variant,
 ): Promise<void> {
-  const folder = `${release.folder}-${kind}`
+  const folder = `${release.folder}-${kind}-${edition ?? 1}`
   const at = (name: string): string => join(folder, name)
   const [since2, since3] = [isSince(release, '0.2.0'), isSince(release, '0.3.0')]
   const since5 = isSince(release, '0.5.0')
@@ -79,6 +84,7 @@ export async function checkStoredData(
       store: database?.url ?? `sqlite:${at('aries.db')}`,
       env: () => ({ ...env, NODE_EXTRA_CA_CERTS: at('ca.crt'), STATE_DIRECTORY: at('state') }),
       config: {
+        ...(edition && { edition }),
         listeners: [
           { http: `127.0.0.1:${plain}` },
           ...(since2 ? [{ http: `127.0.0.1:${secure}`, tls }] : []),

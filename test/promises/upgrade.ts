@@ -7,11 +7,12 @@ export async function checkUpgrade(
   t: Test,
   release: Release,
   today: Build,
-  { warmsUp }: { readonly warmsUp: boolean },
+  edition: number | undefined,
 ): Promise<void> {
   const args = ['--beside', release.folder, '--to', today.folder, '--in-place', '--patient']
-  // In production, the warm-up delays each handover, and sets flags of V8.
-  const env = { ...process.env, ARIES_WARM_UP: warmsUp ? undefined : 'off' }
+  if (edition !== undefined) args.push('--edition', `${edition}`)
+  // In production, the warm-up delays each handover, and sets flags of V8. It takes long, so only one upgrade has it.
+  const env = { ...process.env, ARIES_WARM_UP: edition === undefined ? undefined : 'off' }
   const { stdout } = await run(process.execPath, [join(ROOT, 'loadtest/upgrade.ts'), ...args], {
     env,
   })

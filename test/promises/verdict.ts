@@ -1,12 +1,15 @@
 import type { Test } from 'tap'
 import { DIFFERENCES } from './exceptions.ts'
 
+/** What the name of a unit has before that of its check. */
+export const PREFIX = 'promises/'
+
 /** The checks that `DIFFERENCES` names. */
 export const listedChecks = new Set(DIFFERENCES.flatMap(({ where }) => Object.keys(where)))
 
 /** Fails for each difference that is not listed for the check `t`, and for each listed one that was not found. */
 export function judge(t: Test, found: ReadonlyMap<string, string>): void {
-  const check = t.name
+  const check = t.name.replace(PREFIX, '')
   const listed = DIFFERENCES.flatMap(({ where }) => where[check] ?? []).map(String)
   const faults = [
     ...[...found].filter(([place]) => !listed.includes(place)),

@@ -1,0 +1,149 @@
+/** The promises of each release, as units that try them on today's code. See docs/internals/compatibility.md. */
+import { spawnSync } from 'node:child_process'
+import { mkdtempSync, realpathSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import type { Test } from 'tap'
+import { temporary } from '../helpers/temporary.ts'
+import type { Area } from '../run/inputs.ts'
+import type { Check } from '../run/units.ts'
+import { built } from './builds.ts'
+import { chooseTests } from './choice.ts'
+import { checkClients } from './client.ts'
+import { checkContract } from './contract.ts'
+import { checkNames } from './names.ts'
+import { checkGraft, graft, runOldTest } from './old-tests.ts'
+import { checkPatches } from './patches.ts'
+import { checkPushedReleases } from './pushed-releases.ts'
+import {
+  type Build,
+  copyRelease,
+  copyToday,
+  editionsOf,
+  isSince,
+  linkPackages,
+  missingReleases,
+  RELEASES,
+  type Release,
+} from './releases.ts'
+import { checkStoredData, STORES } from './stored-data.ts'
+import { checkTypes } from './types.ts'
+import { checkUpgrade } from './upgrade.ts'
+import { listedChecks, PREFIX } from './verdict.ts'
+
+/** An old test has 600 s, and reports by itself where it hangs. */
+const TIMEOUT_S = 900
+
+interface Promised {
+  readonly name: string
+  readonly runsAlone?: boolean
+  readonly reads?: readonly Area[]
+  /** Whose programs or declarations it needs. */
+  readonly builds?: readonly Build[]
+  readonly run: (t: Test) => Promise<void> | void
+}
+
+export function whyNoPromises(): string | undefined {
+  const missing = missingReleases().map(({ version, commit }) => `${version} (${commit})`)
+  if (missing.length === 0) return undefined
+  return `git does not have the releases ${missing.join(', ')}. Use a whole clone: \`git fetch --unshallow\``
+}
+
+/** Makes the folder for the copies, which lasts as long as this process, and the environment of their programs. */
+function prepareWork(): string {
+  Object.assign(process.env, temporary())
+  // As for test files.
+  process.env['ARIES_WARM_UP'] ??= 'off'
+  const work = realpathSync(mkdtempSync(join(tmpdir(), 'aries-promises-')))
+  process.on('exit', () => {
+    // The folders of pushed releases are read-only.
+    spawnSync('chmod', ['-R', 'u+w', work])
+    rmSync(work, { recursive: true, force: true, maxRetries: 5 })
+  })
+  linkPackages(work)
+  process.env['NODE_COMPILE_CACHE'] = join(work, 'node_modules/.cache/aries')
+  process.env['PATH'] = `${join(work, 'node_modules/.bin')}:${process.env['PATH']}`
+  return work
+}
+
+export async function promiseUnits(): Promise<Check[]> {
+  const work = prepareWork()
+  const today = copyToday(work)
+  const releases = await Promise.all(RELEASES.map((listed) => copyRelease(work, listed)))
+  const last = releases[0]!
+  const tests = chooseTests(releases, today)
+  /** A release is checked out for its tests only when one of them runs. */
+  const grafts = new Map<Release, Promise<void>>()
+  const grafted = (release: Release): Promise<void> => {
+    if (!grafts.has(release)) grafts.set(release, graft(release, today, tests))
+    return grafts.get(release)!
+  }
+
+  const promises: Promised[] = [
+    ...editionsOf(last).map(({ edition, suffix }) => ({
+      name: `upgrade in place${suffix}`,
+      builds: [last, today],
+      reads: ['benchmarks'] as const,
+      run: (t: Test) => checkUpgrade(t, last, today, edition),
+    })),
+    { name: 'names', reads: ['manual'], run: (t) => checkNames(t, releases, today) },
+    { name: `${last.version} assertions`, reads: ['tests'], run: (t) => checkContract(t, last) },
+    {
+      name: 'exceptions',
+      reads: ['tests'],
+      run(t) {
+        const unknown = [...listedChecks].filter((name) => !promises.some((p) => p.name === name))
+        t.same(unknown, [], 'each check that test/promises/exceptions.ts names exists')
+        checkPatches(t, releases)
+      },
+    },
+    { name: 'clients', builds: [today], run: (t) => checkClients(t, releases, today) },
+    ...releases.flatMap((release) => promisesOf(release, today)),
+    ...Array.from(new Set(tests.map(({ release }) => release)), (release) => ({
+      name: `${release.version} runs today's code`,
+      builds: [today],
+      run: (t: Test) => grafted(release).then(() => checkGraft(t, release, today)),
+    })),
+    ...tests.map((test) => ({
+      name: test.name,
+      runsAlone: test.runsAlone,
+      builds: [today],
+      run: (t: Test) => grafted(test.release).then(() => runOldTest(t, test)),
+    })),
+  ]
+  return promises.map(({ name, runsAlone = false, reads = [], builds = [], run }) => ({
+    name: `${PREFIX}${name}`,
+    runsAlone,
+    timeoutS: TIMEOUT_S,
+    reads: ['promises', ...reads],
+    async run(t) {
+      await Promise.all(builds.map(built))
+      await run(t)
+    },
+  }))
+}
+
+/** Its types, and what it has stored. */
+function promisesOf(release: Release, today: Build): Promised[] {
+  const { version } = release
+  const builds = [release, today]
+  const stored = STORES.flatMap((store) =>
+    editionsOf(release).flatMap(({ edition, suffix }): Promised[] => {
+      const data = {
+        name: `${version} data in ${store}${suffix}`,
+        builds,
+        run: (t: Test) => checkStoredData(t, release, today, { store, edition }),
+      }
+      const pushed = {
+        name: `${version} pushed releases in ${store}${suffix}`,
+        builds,
+        run: (t: Test) => checkPushedReleases(t, release, today, { store, edition }),
+      }
+      return isSince(release, '0.7.0') ? [data, pushed] : [data]
+    }),
+  )
+  return [
+    { name: `${version} types`, builds, run: (t) => checkTypes(t, release, today) },
+    ...stored,
+  ]
+}

@@ -1,0 +1,32 @@
+/**
+ * The long units that `.ci/run` runs after `npm test`, as beginnings of names or globs. They guard the promises best for
+ * their time. A further unit has to earn its place: `npm run test:gate -- --list` shows what each takes.
+ */
+import { RELEASES } from '../promises/releases.ts'
+
+const contract = (names: string): string => `test/contract/${names}.long.test.ts`
+
+export const GATE: readonly string[] = [
+  // Nothing is lost when a process, a machine or the store fails.
+  contract('cluster/{kill,host-kill,store-outage}'),
+  // Workers move, and members stop and start as planned.
+  contract('cluster/{planned,deploy}'),
+  contract('workers/{moves,websockets}'),
+  contract('front/{handover,retries}'),
+  'test/sim/move-area.long.test.ts',
+  // Pushes.
+  contract('releases/cluster'),
+  // Running work ends whole.
+  contract('running-work/responses'),
+  // PostgreSQL.
+  'test/store/postgres.long.test.ts',
+  // The last release.
+  ...['names', 'clients', 'exceptions', 'upgrade in place with edition 2'].map(
+    (name) => `promises/${name}`,
+  ),
+  ...['assertions', 'types', 'data', 'pushed releases'].map(
+    (name) => `promises/${RELEASES[0].version} ${name}`,
+  ),
+  // The record, on which every other run relies.
+  'test/run/full-run.long.test.ts',
+]
