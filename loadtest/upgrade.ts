@@ -192,6 +192,7 @@ class Traffic {
   readonly #loop: OpenLoop
   readonly #url: string
   readonly #answered = new Set<number>()
+  #lost = 0
 
   constructor(address: string) {
     this.#url = address
@@ -220,7 +221,12 @@ class Traffic {
       const { value } = JSON.parse(body) as { value: number }
       if (value !== count) this.faults.push(`k${key} has ${value}, ${count} were acknowledged`)
     }
-    for (const socket of this.#sockets) socket.removeAllListeners('close').close()
+    // A socket that opened later would stay, and count as a fault when the cluster stops.
+    await until('no WebSocket is opening', () => {
+      if (this.#sockets.size + this.#lost < KEYS) return false
+      for (const socket of this.#sockets) socket.removeAllListeners('close').close()
+      return true
+    })
     await this.#client.close()
   }
 
@@ -233,8 +239,9 @@ class Traffic {
     })
     socket.on('close', (code) => {
       this.#sockets.delete(socket)
-      if (code === FRONT_REPLACED) void this.#connect(key)
-      else this.faults.push(`the WebSocket of k${key} closed with ${code}`)
+      if (code === FRONT_REPLACED) return void this.#connect(key)
+      this.#lost++
+      this.faults.push(`the WebSocket of k${key} closed with ${code}`)
     })
     await once(socket, 'open')
     this.#sockets.add(socket)

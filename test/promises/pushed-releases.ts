@@ -1,7 +1,7 @@
 /** Two machines of the release get pushes, and lose their power. Today's code opens their folders and the ledger. */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { hash } from 'node:crypto'
-import { globSync, statSync } from 'node:fs'
+import { globSync, rmSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Test } from 'tap'
 import { inheritedEnv } from '../helpers/aries.ts'
@@ -135,6 +135,7 @@ export async function checkPushedReleases(
   }
   const push = (build: Build, name: string, files = {}): Promise<Accepted> => {
     const map = { 'config/cluster.yaml': clusterFile(PUSHED_EPOCH) }
+    rmSync(join(project, 'public/assets'), { recursive: true, force: true })
     writeFiles(project, { ...projectOf(name, web, edition), ...map, ...files })
     return aries(build, 'push', '--trial', '0')
   }
