@@ -247,6 +247,9 @@ function isCurrent() {
   const changedMs = (...path) =>
     statSync(join(ROOT, ...path), { throwIfNoEntry: false })?.mtimeMs ?? 0
   const builtMs = Math.min(changedMs('dist/src/cli/main.js'), changedMs('dist/LICENSES'))
+  // The bundle also has the code of packages.
+  const tools = ['.ci/build.js', 'package.json', 'node_modules/.package-lock.json']
+  if (tools.some((file) => changedMs(file) >= builtMs)) return false
   return ['src', 'workers'].every((folder) =>
     ['.', ...readdirSync(join(ROOT, folder), { recursive: true })].every(
       (path) => changedMs(folder, path) < builtMs,

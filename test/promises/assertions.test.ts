@@ -18,7 +18,11 @@ t.test('the shop answers', async (t) => {
   await refuses(t, '/admin', /no key/)
   await until('it has saved', () => shop.saved === 2)
   await t.rejects(shop.pay(-1), { code: 'NEGATIVE' })
-})`
+  await traffic.end(t)
+  await comesBack(shop)
+})
+const traffic = { end(t) { t.same(failures, []) } }
+const comesBack = (shop) => until('it is back', () => shop.isUp)`
 const HELPER = `export const refuses = async (t, path, message) => t.match(await ask(path), message)`
 const BEFORE = { [FILE]: SHOP, 'test/helpers/refuses.ts': HELPER }
 
@@ -47,9 +51,17 @@ const LOSSES: Record<string, [change: Record<string, string>, lines: number[]]> 
   'a helper is asked for less': [edited('/no key/', '/./'), [11]],
   'a wait asks for less': [edited('=== 2', '> 0'), [12]],
   'an assertion gets a condition': [edited('t.ok(', 'if (isCalm) t.ok('), [9]],
+  'an assertion follows `&&`': [edited('t.ok(', 'isCalm && t.ok('), [9]],
+  'the case may return early': [
+    edited('await traffic', 'if (isBusy) return\n  await traffic'),
+    [14, 15],
+  ],
+  'an assertion is still to do': [edited("'NEGATIVE' }", "'NEGATIVE' }, { todo: true }"), [13]],
+  'the call of a method that asserts goes': [edited('await traffic.end(t)', ''), [14]],
+  'the call of a function that waits goes': [edited('await comesBack(shop)', ''), [15]],
   'the case is skipped': [
     edited('async (t)', '{ skip: true }, async (t)'),
-    [7, 8, 9, 10, 11, 12, 13],
+    [7, 8, 9, 10, 11, 12, 13, 14, 15],
   ],
 }
 
@@ -68,6 +80,11 @@ t.test('the contract has lost something when a helper asserts less', async (t) =
   t.same([...lostAssertions(...foldersOf(t, change)).keys()], ['test/helpers/refuses.ts:1'])
 })
 
+t.test('the contract has lost something when its file is no test any more', async (t) => {
+  const change = { [FILE]: '', 'test/contract/shop.off.ts': SHOP }
+  t.ok(lostAssertions(...foldersOf(t, change)).has(`${FILE}:7`))
+})
+
 const HARMLESS: Record<string, Record<string, string>> = {
   'a message and the title change': {
     [FILE]: SHOP.replace('it serves', 'it is up').replace('answers', 'responds'),
@@ -76,6 +93,7 @@ const HARMLESS: Record<string, Record<string, string>> = {
     'shop.pay(-1),',
     '\n  // Nobody pays that.\n  (shop as Shop)!.pay(-1),\n',
   ),
+  'a wait gets more time': edited('=== 2)', '=== 2, 120_000)'),
   'a constant is renamed': { [FILE]: SHOP.replaceAll('LIMIT', 'FAILURES_MAX') },
   'a row and an assertion are added': {
     [FILE]: SHOP.replace('403]', "403], ['/c', 400]").replace('t.ok(', 't.ok(shop)\n t.ok('),

@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs'
 import { basename, join } from 'node:path'
 import * as ts from 'typescript/ast'
-import { Declarations, nameOf, nodesOf, parseFiles, textOf } from '../unused/sources.ts'
+import { Declarations, type Files, nameOf, nodesOf, parseFiles, textOf } from '../unused/sources.ts'
 
 export interface Assertion {
   readonly file: string
@@ -52,7 +52,7 @@ const YAML_ENTRY = /^ *(?:- )?(\w+): +(\S.*)$/gm
 export function readAssertions(folder: string, files: readonly string[]): Map<string, Assertion[]> {
   if (files.length === 0) return new Map()
   using parsed = parseFiles(files.map((file) => join(folder, file)))
-  const reader = new Reader(new Declarations(parsed))
+  const reader = new Reader(parsed)
   return new Map(files.map((file) => [file, reader.read(file, parsed.get(join(folder, file))!)]))
 }
 
@@ -109,6 +109,23 @@ function ancestorsOf(node: ts.Node): ts.Node[] {
   return node.parent ? [node.parent, ...ancestorsOf(node.parent)] : []
 }
 
+/** The expression that decides whether the rest of the node runs. */
+function conditionOf(node: ts.Node): ts.Node | undefined {
+  if (ts.isIfStatement(node) || ts.isWhileStatement(node)) return node.expression
+  if (ts.isForStatement(node) || ts.isConditionalExpression(node)) return node.condition
+  const isLazy =
+    ts.isBinaryExpression(node) && /^(&&|\|\||\?\?)$/.test(node.operatorToken.getText())
+  return isLazy ? node.left : undefined
+}
+
+/** Whether the statement can skip the rest of its block without a failure. */
+function mayLeave(node: ts.Node | undefined): boolean {
+  if (node === undefined) return false
+  if (ts.isBlock(node)) return node.statements.some(mayLeave)
+  if (ts.isIfStatement(node)) return mayLeave(node.thenStatement) || mayLeave(node.elseStatement)
+  return ts.isReturnStatement(node) || ts.isContinueStatement(node) || ts.isBreakStatement(node)
+}
+
 function withoutTypes(node: ts.Node): ts.Node {
   const isWrapped =
     ts.isAsExpression(node) ||
@@ -123,17 +140,24 @@ class Reader {
   readonly #asserting = new Map<ts.Node, boolean>()
   readonly #values = new Map<ts.Node, ts.Node | undefined>()
 
-  constructor(declarations: Declarations) {
-    this.#declarations = declarations
+  readonly #nodes: ReadonlyMap<ts.Node, ts.Node[]>
+  /** The methods of all classes and objects, by their names. Nothing tells which of them a call means. */
+  readonly #methods: ReadonlyMap<string | undefined, ts.Node[]>
+
+  constructor(files: Files) {
+    this.#declarations = new Declarations(files)
+    const sources = Array.from(files.names, (name) => files.get(name)!)
+    this.#nodes = new Map(sources.map((source) => [source, nodesOf(source)]))
+    const isMethod = (node: ts.Node): boolean =>
+      ts.isMethodDeclaration(node) ||
+      ts.isShorthandPropertyAssignment(node) ||
+      (ts.isPropertyAssignment(node) && isFunction(node.initializer))
+    this.#methods = Map.groupBy([...this.#nodes.values()].flat().filter(isMethod), nameOf)
   }
 
   read(file: string, source: ts.SourceFile): Assertion[] {
-    const nodes = nodesOf(source)
-    // The shared helpers wait for their own set-up.
-    const countsWaits = !file.startsWith('test/helpers/')
-    const calls = nodes.filter(
-      (node) => this.#isAssertion(node) || (countsWaits && this.#isWait(node)),
-    ) as ts.CallExpression[]
+    const nodes = this.#nodes.get(source)!
+    const calls = nodes.filter((node) => this.#isAssertion(node)) as ts.CallExpression[]
     if (calls.length === 0) return []
     const settings = Map.groupBy(
       nodes.flatMap((node) => this.#settingsIn(node).map((text) => ({ node, text }))),
@@ -166,17 +190,27 @@ class Reader {
     ]
   }
 
-  #isWait(node: ts.Node): boolean {
-    return ts.isCallExpression(node) && textOf(node.expression) === 'until'
-  }
-
-  /** An assertion of tap, or the call of a function that makes one. */
+  /** An assertion of tap, a wait, or the call of a function or method that has one. */
   #isAssertion(node: ts.Node): boolean {
     if (!ts.isCallExpression(node)) return false
-    if (OPERANDS.has(tapMethodOf(node) ?? '')) return true
-    const called = ts.isIdentifier(node.expression) && this.#declarations.of(node.expression)
-    if (!called) return false
-    const body = ts.isVariableDeclaration(called) ? called.initializer : called
+    const method = tapMethodOf(node)
+    if (method !== undefined) return OPERANDS.has(method)
+    const { expression: called } = node
+    const name = textOf(called) ?? nameOf(called) ?? ''
+    // The shared helpers wait for their own set-up.
+    if (/^until([A-Z]|$)/.test(name))
+      return !node.getSourceFile().fileName.includes('/test/helpers/')
+    if (ts.isIdentifier(called)) return this.#isAsserting(called)
+    const getsTest = node.arguments.some((each) => textOf(each) === 't')
+    return getsTest && (this.#methods.get(name) ?? []).some((each) => this.#isAsserting(each))
+  }
+
+  /** `named`: a method, or the name of a function. */
+  #isAsserting(named: ts.Node): boolean {
+    if (ts.isShorthandPropertyAssignment(named)) return this.#isAsserting(named.name)
+    if (!ts.isIdentifier(named)) return this.#asserts(named)
+    const declared = this.#declarations.of(named)
+    const body = declared && ts.isVariableDeclaration(declared) ? declared.initializer : declared
     return body !== undefined && isFunction(body) && this.#asserts(body)
   }
 
@@ -195,7 +229,9 @@ class Reader {
   #demandOf(call: ts.CallExpression): string {
     const method = tapMethodOf(call)
     const given = [...call.arguments]
-    let operands = this.#isWait(call) ? given.slice(1) : given.slice(0, OPERANDS.get(method ?? ''))
+    const name = method ?? textOf(call.expression) ?? nameOf(call.expression)
+    // A wait may take longer, and say something else.
+    let operands = name === 'until' ? given.slice(1, 2) : given.slice(0, OPERANDS.get(method ?? ''))
     // A text in the place of the expected error is the message.
     if (/^(throws|rejects)$/.test(method ?? '') && isText(operands[1]))
       operands = operands.slice(0, 1)
@@ -203,26 +239,44 @@ class Reader {
     const printed = operands.map((each) =>
       isFunction(each) && this.#asserts(each) ? '…' : this.#print(each),
     )
-    return `${method ?? textOf(call.expression)}(${printed.join()})`
+    const skips = given.slice(operands.length).flatMap((each) => this.#skipsIn(each))
+    return `${name}(${[...printed, ...skips].join()})`
+  }
+
+  /** The entries `skip` and `todo` of tap's options, and what may bring one. */
+  #skipsIn(options: ts.Node): string[] {
+    const value = this.#resolve(options)
+    if (!ts.isObjectLiteralExpression(value)) return []
+    const skips = value.properties.filter((entry) => /^(skip|todo|)$/.test(nameOf(entry) ?? ''))
+    return skips.map((each) => this.#print(each))
   }
 
   /** What decides whether the assertion is made at all. */
   #conditionsOf(call: ts.Node): string {
-    const conditionsIn = (node: ts.Node): string[] => {
-      if (ts.isIfStatement(node)) return [this.#print(node.expression)]
-      if (!isCase(node)) return []
-      const options = node.arguments.slice(1, -1).map((each) => this.#resolve(each))
-      const entries = options.flatMap((each): readonly ts.Node[] =>
-        ts.isObjectLiteralExpression(each) ? each.properties : [each],
-      )
-      const skips = entries.filter((entry) => !/^(timeout|buffered)$/.test(nameOf(entry) ?? ''))
-      return [
-        ...(tapMethodOf(node) === 'test' ? [] : ['skip']),
-        ...skips.map((each) => this.#print(each)),
-      ]
+    const conditionsAround = (child: ts.Node): string[] => {
+      const node = child.parent
+      if (node === undefined) return []
+      if (ts.isBlock(node) || ts.isSourceFile(node)) {
+        const before = node.statements.slice(0, node.statements.indexOf(child as ts.Statement))
+        return before
+          .filter(mayLeave)
+          .map((each) => `not ${ts.isIfStatement(each) ? this.#print(each.expression) : ''}`)
+      }
+      if (isCase(node)) {
+        const skips = node.arguments
+          .slice(1, -1)
+          .flatMap((each) =>
+            ts.isObjectLiteralExpression(this.#resolve(each))
+              ? this.#skipsIn(each)
+              : this.#print(each),
+          )
+        return tapMethodOf(node) === 'test' ? skips : ['skip']
+      }
+      const condition = conditionOf(node)
+      return condition && condition !== child ? [this.#print(condition)] : []
     }
-    return ancestorsOf(call)
-      .flatMap(conditionsIn)
+    return [call, ...ancestorsOf(call)]
+      .flatMap(conditionsAround)
       .map((each) => `if ${each}: `)
       .join('')
   }

@@ -79,7 +79,7 @@ function reach(
 }
 
 const isSource = (file: string): boolean => file.startsWith('src/')
-const outsideSources = (folder: string, file: string): string[] =>
+export const outsideSources = (folder: string, file: string): string[] =>
   reach(folder, [file], (each) => !isSource(each))
 
 const asserts = oncePerFile((folder, file) => ASSERTION.test(textOf(folder, file)))

@@ -2,11 +2,15 @@
 import { globSync } from 'node:fs'
 import type { Test } from 'tap'
 import { type Assertion, missing, readAssertions } from './assertions.ts'
+import { outsideSources } from './choice.ts'
 import { type Build, ROOT } from './releases.ts'
 import { judge } from './verdict.ts'
 
+/** A module counts only while a test file reaches it. */
 function assertionsIn(folder: string): Assertion[] {
-  const files = globSync('test/{contract,helpers}/**/*.ts', { cwd: folder }).toSorted()
+  const tests = globSync('test/contract/**/*.test.ts', { cwd: folder }).toSorted()
+  const reached = new Set(tests.flatMap((file) => outsideSources(folder, file)))
+  const files = [...reached].filter((file) => file.startsWith('test/'))
   return [...readAssertions(folder, files).values()].flat()
 }
 

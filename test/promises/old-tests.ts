@@ -113,5 +113,8 @@ export async function runOldTest(t: Test, test: OldTest): Promise<void> {
     failures.set('end', `ended with ${code}\n${output.slice(-2_000)}\n${errors.slice(-2_000)}`)
   }
   t.comment(count?.slice(2).replaceAll(/[{}]/g, '').trim() ?? 'no count')
+  for (const [, reason] of output.matchAll(/^ *(?:ok |1\.\.0).*# SKIP ?(.*)/gm)) {
+    t.pass('a test is skipped', { skip: reason || true })
+  }
   judge(t, failures)
 }

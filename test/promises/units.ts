@@ -1,9 +1,10 @@
 /** The promises of each release, as units that try them on today's code. See docs/internals/compatibility.md. */
 import { spawnSync } from 'node:child_process'
-import { mkdtempSync, realpathSync, rmSync } from 'node:fs'
+import { mkdtempSync, readdirSync, realpathSync, rmSync, statSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { Test } from 'tap'
+import { isAlive } from '../helpers/exit.ts'
 import { temporary } from '../helpers/temporary.ts'
 import type { Area } from '../run/inputs.ts'
 import type { Check } from '../run/units.ts'
@@ -49,17 +50,25 @@ export function whyNoPromises(): string | undefined {
   return `git does not have the releases ${missing.join(', ')}. Use a whole clone: \`git fetch --unshallow\``
 }
 
+function remove(work: string): void {
+  // The folders of pushed releases are read-only.
+  spawnSync('chmod', ['-R', 'u+w', work])
+  rmSync(work, { recursive: true, force: true, maxRetries: 5 })
+}
+
 /** Makes the folder for the copies, which lasts as long as this process, and the environment of their programs. */
 function prepareWork(): string {
   Object.assign(process.env, temporary())
   // As for test files.
   process.env['ARIES_WARM_UP'] ??= 'off'
-  const work = realpathSync(mkdtempSync(join(tmpdir(), 'aries-promises-')))
-  process.on('exit', () => {
-    // The folders of pushed releases are read-only.
-    spawnSync('chmod', ['-R', 'u+w', work])
-    rmSync(work, { recursive: true, force: true, maxRetries: 5 })
-  })
+  // A run that is killed leaves its folder, which takes memory.
+  for (const name of readdirSync(tmpdir())) {
+    const pid = /^aries-promises-(\d+)-/.exec(name)?.[1]
+    const path = join(tmpdir(), name)
+    if (pid && statSync(path).uid === process.getuid?.() && !isAlive(Number(pid))) remove(path)
+  }
+  const work = realpathSync(mkdtempSync(join(tmpdir(), `aries-promises-${process.pid}-`)))
+  process.on('exit', () => remove(work))
   linkPackages(work)
   process.env['NODE_COMPILE_CACHE'] = join(work, 'node_modules/.cache/aries')
   process.env['PATH'] = `${join(work, 'node_modules/.bin')}:${process.env['PATH']}`

@@ -1,6 +1,7 @@
 /** Installs today's files over those of a running cluster of the last release, and restarts it under load. */
 import { join } from 'node:path'
 import type { Test } from 'tap'
+import { leash } from '../helpers/leash.ts'
 import { type Build, type Release, ROOT, run } from './releases.ts'
 
 export async function checkUpgrade(
@@ -13,8 +14,8 @@ export async function checkUpgrade(
   if (edition !== undefined) args.push('--edition', `${edition}`)
   // In production, the warm-up delays each handover, and sets flags of V8. It takes long, so only one upgrade has it.
   const env = { ...process.env, ARIES_WARM_UP: edition === undefined ? undefined : 'off' }
-  const { stdout } = await run(process.execPath, [join(ROOT, 'loadtest/upgrade.ts'), ...args], {
-    env,
-  })
+  const running = run(process.execPath, [join(ROOT, 'loadtest/upgrade.ts'), ...args], { env })
+  leash(running.child)
+  const { stdout } = await running
   t.match(stdout, /^[1-9]\d* requests, 0 faults$/m, `from ${release.version}, back, and again`)
 }

@@ -14,6 +14,9 @@ const ROOT = join(import.meta.dirname, '../..')
 /** The files of such a test run one after the other. The text is split, so that this file does not. */
 const ALONE = `// times: '${'production'}'`
 
+/** With its path, this file would count as a reader of the manual. */
+const MANUAL = 'docs'
+
 const testOf = (body = ''): string => `import { appendFileSync, existsSync } from 'node:fs'
 appendFileSync('state/runs', import.meta.filename.split('/').at(-1).split('.')[0] + '\\n')
 ${body}
@@ -70,6 +73,8 @@ function projectOf(t: Test, files: Record<string, string>) {
 const hasEnded = (pid: number): boolean =>
   !existsSync(`/proc/${pid}`) || /\) Z /.test(readFileSync(`/proc/${pid}/stat`, 'utf8'))
 
+t.setTimeout(240_000)
+
 t.test('a run that is killed goes on with the units that have not passed', async (t) => {
   const project = projectOf(t, {
     'test/a.test.ts': testOf(ALONE),
@@ -101,7 +106,7 @@ t.test('a unit runs again when one of its inputs has changed', async (t) => {
   const project = projectOf(t, {
     'test/plain.test.ts': testOf(),
     'test/reader.test.ts': testOf("import './pages.ts'"),
-    'test/pages.ts': `export const PAGE = '${'docs'}/guide.txt'`,
+    'test/pages.ts': `export const PAGE = '${MANUAL}/guide.txt'`,
   })
   const ranAfter = async (files: Record<string, string>): Promise<string[]> => {
     project.write(files)
@@ -110,7 +115,7 @@ t.test('a unit runs again when one of its inputs has changed', async (t) => {
   const both = ['plain', 'reader']
   t.same(await ranAfter({}), both)
   t.same(
-    await ranAfter({ 'docs/guide.txt': 'new' }),
+    await ranAfter({ [`${MANUAL}/guide.txt`]: 'new' }),
     ['reader'],
     'the manual counts for its readers',
   )
@@ -167,7 +172,7 @@ t.test('each file of a shared process gets a verdict of its own', async (t) => {
   const project = projectOf(t, {
     'test/admin/a.test.ts': tapTest("t.test('inner', { skip: 'needs root' }, () => {})"),
     'test/admin/b.test.ts': tapTest('t.ok(true)'),
-    'test/admin/c.test.ts': tapTest('t.ok(false)'),
+    'test/admin/c.test.ts': tapTest('t.ok(true)'),
     'test/admin/d.test.ts': tapTest('t.ok(true)'),
   })
   const outcomes = async (): Promise<string[]> =>
@@ -177,7 +182,13 @@ t.test('each file of a shared process gets a verdict of its own', async (t) => {
       .map((line) => JSON.parse(line))
       .map(({ unit, outcome }) => `${unit.slice(11, 12)} ${outcome}`)
       .toSorted()
-  t.same(await outcomes(), ['a skipped', 'b passed', 'c failed', 'd passed'])
+  t.same(await outcomes(), ['a skipped', 'b passed', 'c passed', 'd passed'])
+  project.write({ 'test/admin/c.test.ts': tapTest('t.ok(false)') })
+  t.same(await outcomes(), ['a stopped', 'b stopped', 'c failed', 'd stopped'], 'none has a pass')
+  const late =
+    "t.ok(process.once('beforeExit', () => setImmediate(() => { throw new Error('late') })))"
+  project.write({ 'test/admin/c.test.ts': tapTest(late) })
+  t.same(await outcomes(), ['a failed', 'b failed', 'c failed', 'd failed'], 'a file throws late')
   project.write({
     'test/admin/c.test.ts': tapTest("t.ok(process.on('exit', () => process.exit(3)))"),
   })

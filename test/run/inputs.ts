@@ -9,9 +9,12 @@ import { textsOf } from '../modules.ts'
  * because a needless run costs less than a missed run.
  */
 const AREAS = {
-  manual: { has: /^docs\/|^[^/]+\.md$/, isNamedBy: /['"`](\.\.\/)*(docs[/']|[A-Z]+\.md)|'pack'/ },
+  manual: {
+    has: /^docs\/|^[^/]+\.md$/,
+    isNamedBy: /['"`](\.\.\/)*(docs\/|[A-Z]+\.md(?!':))|ROOT, 'docs'|'pack'/,
+  },
   tests: { has: /^test\/.*\.test\.ts$/, isNamedBy: /\.test\.ts['"`]|\{test,/ },
-  promises: { has: /^test\/promises\//, isNamedBy: /\bpromises\/|\{test,/ },
+  promises: { has: /^test\/promises\//, isNamedBy: /\bpromises\/|test\/promises\b|\{test,/ },
   benchmarks: { has: /^loadtest\//, isNamedBy: /\bloadtest\b|docs\/[\w/-]+\.ts/ },
 }
 export type Area = keyof typeof AREAS

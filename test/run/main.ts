@@ -99,6 +99,11 @@ async function allUnits(): Promise<Unit[]> {
 }
 
 async function runOrList(): Promise<void> {
+  // An exit removes the copies of the releases, which the default of a signal does not.
+  let end = (code?: number): never => process.exit(code)
+  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
+    process.on(signal, () => end(128 + constants.signals[signal]))
+  }
   // Before anything is copied, so that a later change of a file is noticed.
   const inputs = new Inputs()
   const all = await allUnits()
@@ -139,7 +144,7 @@ async function runOrList(): Promise<void> {
   })
 
   /** Exits, and so ends the processes of the units that still run. */
-  const end = (code?: number): never => {
+  end = (code) => {
     runner.recordStop()
     const races = chosen
       .map(standing)
@@ -157,9 +162,6 @@ async function runOrList(): Promise<void> {
     // The gate also serves machines on which some tests cannot run.
     const isComplete = counts.left === 0 && (options.gate || counts.skipped === 0)
     process.exit(code ?? (hasFailed ? EXIT.failed : isComplete ? 0 : EXIT.incomplete))
-  }
-  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
-    process.on(signal, () => end(128 + constants.signals[signal]))
   }
   if (options.timeLimit) setTimeout(() => end(), limitMs - performance.now())
   setInterval(() => say(report.progress(runner.running)), PROGRESS_INTERVAL_MS)

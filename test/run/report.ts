@@ -78,8 +78,10 @@ export function summary(
   { passed, failed, skipped, left }: Counts,
   { total, pass, fail, skip }: Record<'total' | 'pass' | 'fail' | 'skip', number>,
 ): string {
+  const rowOf = ({ outcome, seconds, unit, reasons }: Verdict): string =>
+    row(outcome, seconds, reasons ? `${unit}: ${reasons.join('; ')}` : unit)
   const section = (title: string, own: readonly Verdict[]): string[] =>
-    own.length === 0 ? [] : ['', title, ...own.map((v) => row(v.outcome, v.seconds, v.unit))]
+    own.length === 0 ? [] : ['', title, ...own.map(rowOf)]
   return [
     ...section(
       'The slowest:',

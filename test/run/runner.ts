@@ -83,7 +83,10 @@ export class Runner {
     const began = new Date()
     for (const unit of units) this.running.set(unit, began)
     const { subtest, ended } = startSubtest(units)
-    const resultOf = watch(subtest, units.length > 1)
+    const resultOf = watch(
+      subtest,
+      units.map(({ name }) => name),
+    )
     await ended
     for (const unit of units) this.#record(unit, resultOf(unit.name), subtest.output)
   }
@@ -139,18 +142,15 @@ function spawn(programs: readonly Program[], options: object): ReturnType<typeof
 }
 
 /** Returns a function that gives the result of each unit when the subtest has ended. In a group, each file is a subtest. */
-function watch(subtest: Base, isGroup: boolean): (unit: string) => Result {
-  const files = new Map<
-    string,
-    { readonly isOk: boolean; readonly reasons: string[]; seconds: number }
-  >()
+function watch(subtest: Base, names: readonly string[]): (unit: string) => Result {
+  const files = new Map<string, { isOk: boolean; reasons: string[]; seconds: number }>()
   let reasons: string[] = []
   subtest.parser.on('result', ({ skip, todo, name }) => {
     const reason = skip || todo
     if (reason && !files.has(name)) reasons.push(reason === true ? name : reason)
   })
   subtest.parser.on('assert', ({ name, ok, skip, time }) => {
-    if (!isGroup) return
+    if (names.length === 1 || !names.includes(name)) return
     if (skip) reasons.push(String(skip))
     files.set(name, { isOk: ok, reasons, seconds: (time ?? 0) / 1_000 })
     reasons = []
@@ -158,15 +158,18 @@ function watch(subtest: Base, isGroup: boolean): (unit: string) => Result {
   return (unit) => {
     const { skip } = subtest.options
     const whole = {
-      isOk: subtest.passing(),
+      isOk: names.length === 1,
       reasons: skip ? [...reasons, String(skip)] : reasons,
       seconds: subtest.time / 1_000,
     }
-    // If the process of a group fails although none of its files does, any of the files may be the cause.
-    const isExplained = whole.isOk || [...files.values()].some(({ isOk }) => !isOk)
-    const own = (isExplained && files.get(unit)) || whole
+    const own = files.get(unit) ?? whole
     const { seconds } = own
-    if (!own.isOk || (isGroup && !files.has(unit))) return { outcome: 'failed', seconds }
+    if (!subtest.passing() || !own.isOk) {
+      // A file can fail after its end, when another file gets the blame. So no file of a failed process has a pass.
+      const isOtherBlamed =
+        [...files.values()].some(({ isOk }) => !isOk) && (own.isOk || !files.has(unit))
+      return { outcome: isOtherBlamed ? 'stopped' : 'failed', seconds }
+    }
     if (own.reasons.length === 0) return { outcome: 'passed', seconds }
     return { outcome: 'skipped', seconds, reasons: [...new Set(own.reasons)] }
   }
