@@ -1,18 +1,20 @@
 import t from 'tap'
 import { AriesError } from '../../src/base/errors.ts'
-import { seededRandom } from '../../src/base/world.ts'
+import { realWorld, seededRandom } from '../../src/base/world.ts'
 import { balanceSchema } from '../../src/config/schema/balance.ts'
 import { Balancing } from '../../src/front/balance/balancing.ts'
 import { Board, BoardWriter } from '../../src/front/balance/board.ts'
 import { Nodes } from '../../src/front/balance/nodes.ts'
 import { TaskPicker, TaskTargets } from '../../src/front/balance/task.ts'
+import { WorkerPicker } from '../../src/front/balance/worker.ts'
 import { Meters, RouteMeter } from '../../src/front/metrics/meters.ts'
 import { emptyStats } from '../../src/front/metrics/metrics.ts'
 import type { AttemptFailure } from '../../src/front/plan/plan.ts'
 import type { Target } from '../../src/front/plan/target.ts'
 import { RouteHistory } from '../../src/placement/request-chooser.ts'
+import { Owners } from '../../src/wire/owners.ts'
 import { until } from '../helpers/until.ts'
-import { log, node } from './stubs.ts'
+import { log, node, requestHead } from './stubs.ts'
 
 const random = seededRandom(11)
 
@@ -148,4 +150,24 @@ t.test('a load that a pool repeats counts each time', (t) => {
     t.equal(chooser.loads.threads[0], load === 'strange' ? 0 : 4)
   }
   t.end()
+})
+
+t.test('a host that has refused an upload as not its own does not get the next one', async (t) => {
+  const [former, owner] = [7_001, 7_002].map((port) => ({ node: 'n1', host: 'h', port, epoch: 1 }))
+  const settings = { waitingMax: 'front.waitingMax', timeoutMs: 'front.ownerTimeoutMs' }
+  const owners = new Owners(
+    { world: realWorld, resolve: async () => owner! },
+    { waitingMax: 1, timeoutMs: 60_000, settings },
+  )
+  const newWorkers = { begin: () => undefined }
+  const balance = { owners, newWorkers, stats: emptyStats(), meters: new Meters(), token: '' }
+  const picker = (): WorkerPicker =>
+    new WorkerPicker(balance as never, { class: 'room', key: 'a' }, requestHead('/'))
+  owners.learn('room/a', former!)
+  const upload = picker()
+  const target = await upload.pick()
+  t.equal(target.port, former!.port)
+  // Its body is gone, so there is no second attempt that would look for the owner.
+  upload.done(failure(target, 'not-owner'), 1, 503)
+  t.equal((await picker().pick()).port, owner!.port)
 })
