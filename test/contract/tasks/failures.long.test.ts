@@ -1,7 +1,7 @@
 /** A task that fails costs its own request only. */
 import t from 'tap'
 import { forever } from '../../helpers/scripted.ts'
-import { type Answer, ScriptedCluster } from '../../helpers/scripted-cluster.ts'
+import { type Answer, eventually, ScriptedCluster } from '../../helpers/scripted-cluster.ts'
 import { until } from '../../helpers/until.ts'
 
 const FAILURES: Record<string, [script: () => unknown, logged: RegExp]> = {
@@ -100,4 +100,21 @@ t.test('a thread that its tasks have filled is replaced between two of them', as
   const next = await task.ask(leak)
   t.same([full.status, next.status], [200, 200])
   t.not(next.body, full.body, 'the next run has another thread')
+})
+
+t.test('a task with a large table does not get a new thread for every request', async (t) => {
+  const lookUp = () => {
+    const thread = globalThis as { kept?: Buffer }
+    const before = process.threadCpuUsage()
+    while (process.threadCpuUsage(before).user < 25_000);
+    const hasTable = thread.kept !== undefined
+    thread.kept ??= Buffer.alloc(70_000_000)
+    return hasTable
+  }
+  // A check may find the thread idle between two requests, or stop a run that is slow.
+  const answer = await eventually('a run finds the table of an earlier run', async () => {
+    const each = await app.task('leaks').ask(lookUp)
+    return each.body === 'true' ? each : undefined
+  })
+  t.equal(answer.status, 200)
 })
