@@ -297,6 +297,17 @@ t.test('work stays on a node where hardly a request waits', async (t) => {
   t.strictSame(node.run({ self: busy(0.2), other: busy(0.02) }, 30), [])
 })
 
+t.test('two nodes where hardly a request waits even out their numbers at once', async (t) => {
+  /** The other node is as busy, but has 60 workers against 100. */
+  const moves = (loop: number): number => {
+    const node = new Rounds()
+    node.workers = movables(100, { cpu: loop / 100, loop: loop / 100 })
+    return node.run({ self: busy(loop), other: { ...busy(loop), workers: 60 } }).length
+  }
+  t.ok(moves(0.15) >= 10, `${moves(0.15)} moves in the first round`)
+  t.equal(moves(0.5), 0, 'where requests wait, a number sends no work to a node that is as busy')
+})
+
 t.test('a large machine gets no work while its event loop is the busier one', async (t) => {
   const self = { ...busy(0.5), cpuCapacity: 1, requestsMax: REQUESTS_PER_CORE }
   const other = { ...busy(0.6), cpuCapacity: 8, requestsMax: 8 * REQUESTS_PER_CORE }
