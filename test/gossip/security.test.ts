@@ -67,6 +67,15 @@ t.test('a member is heard again when its clock, which was days ahead, is right',
   t.match(n1.member('n2'), { state: 'alive', boot: BOOT + 1 })
 })
 
+t.test('datagrams for the member that had an address before blame no key', async (t) => {
+  const { n1, n2, boot, say } = await scene(t)
+  const { refused } = n1.counts
+  const count = 12
+  for (let i = 0; i < count; i++) await say(n2.seal('n3', boot + 1))
+  t.equal(n1.counts.refused, refused + count)
+  t.same(n1.report().unreadable, [])
+})
+
 t.test('a bad claim does not discard the others in its packet', async (t) => {
   const { n1, n2, boot, say } = await scene(t)
   const farAhead = Date.now() + 2 * BOOT_AHEAD_MS_MAX
