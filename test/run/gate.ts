@@ -9,6 +9,7 @@ const contract = (names: string): string => `test/contract/${names}.long.test.ts
 export const GATE: readonly string[] = [
   // Nothing is lost when a process, a machine or the store fails.
   contract('cluster/{kill,host-kill,store-outage}'),
+  'test/chaos/chaos.long.test.ts',
   // Workers move, and members stop and start as planned.
   contract('cluster/{planned,deploy}'),
   contract('workers/{moves,websockets}'),
@@ -20,6 +21,7 @@ export const GATE: readonly string[] = [
   contract('running-work/responses'),
   // PostgreSQL.
   'test/store/postgres.long.test.ts',
+  contract('cluster/postgres'),
   // The last release.
   ...['names', 'clients', 'exceptions', 'upgrade in place with edition 2'].map(
     (name) => `promises/${name}`,
