@@ -246,7 +246,11 @@ function declarations() {
 function isCurrent() {
   const changedMs = (...path) =>
     statSync(join(ROOT, ...path), { throwIfNoEntry: false })?.mtimeMs ?? 0
-  const builtMs = Math.min(changedMs('dist/src/cli/main.js'), changedMs('dist/LICENSES'))
+  const builtMs = Math.min(
+    ...['src/cli/main.js', 'LICENSES', 'src/worker/client.js'].map((file) =>
+      changedMs('dist', file),
+    ),
+  )
   // The bundle also has the code of packages.
   const tools = ['.ci/build.js', 'package.json', 'node_modules/.package-lock.json']
   if (tools.some((file) => changedMs(file) >= builtMs)) return false

@@ -56,6 +56,10 @@ const LOSSES: Record<string, [change: Record<string, string>, lines: number[]]> 
     edited('await traffic', 'if (isBusy) return\n  await traffic'),
     [14, 15],
   ],
+  'the case may return after an error': [
+    edited('await traffic', 'try { a() } catch { return }\n  await traffic'),
+    [14, 15],
+  ],
   'an assertion is still to do': [edited("'NEGATIVE' }", "'NEGATIVE' }, { todo: true }"), [13]],
   'the call of a method that asserts goes': [edited('await traffic.end(t)', ''), [14]],
   'the call of a function that waits goes': [edited('await comesBack(shop)', ''), [15]],

@@ -123,6 +123,8 @@ function mayLeave(node: ts.Node | undefined): boolean {
   if (node === undefined) return false
   if (ts.isBlock(node)) return node.statements.some(mayLeave)
   if (ts.isIfStatement(node)) return mayLeave(node.thenStatement) || mayLeave(node.elseStatement)
+  if (ts.isTryStatement(node))
+    return [node.tryBlock, node.catchClause?.block, node.finallyBlock].some(mayLeave)
   return ts.isReturnStatement(node) || ts.isContinueStatement(node) || ts.isBreakStatement(node)
 }
 

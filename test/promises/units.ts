@@ -65,7 +65,9 @@ function prepareWork(): string {
   for (const name of readdirSync(tmpdir())) {
     const pid = /^aries-promises-(\d+)-/.exec(name)?.[1]
     const path = join(tmpdir(), name)
-    if (pid && statSync(path).uid === process.getuid?.() && !isAlive(Number(pid))) remove(path)
+    if (pid === undefined || isAlive(Number(pid))) continue
+    // Another run may have been faster.
+    if (statSync(path, { throwIfNoEntry: false })?.uid === process.getuid?.()) remove(path)
   }
   const work = realpathSync(mkdtempSync(join(tmpdir(), `aries-promises-${process.pid}-`)))
   process.on('exit', () => remove(work))

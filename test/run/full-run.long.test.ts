@@ -184,7 +184,12 @@ t.test('each file of a shared process gets a verdict of its own', async (t) => {
       .toSorted()
   t.same(await outcomes(), ['a skipped', 'b passed', 'c passed', 'd passed'])
   project.write({ 'test/admin/c.test.ts': tapTest('t.ok(false)') })
-  t.same(await outcomes(), ['a stopped', 'b stopped', 'c failed', 'd stopped'], 'none has a pass')
+  t.same(await outcomes(), ['a unclear', 'b unclear', 'c failed', 'd unclear'])
+  t.match(
+    (await project.run('test/admin/b', '--list')).stdout,
+    /^unclear/,
+    'its earlier pass is gone',
+  )
   const late =
     "t.ok(process.once('beforeExit', () => setImmediate(() => { throw new Error('late') })))"
   project.write({ 'test/admin/c.test.ts': tapTest(late) })

@@ -2,8 +2,8 @@
 import type { Verdict } from './record.ts'
 
 export interface Standing {
-  /** `passed`, `failed` and `skipped` are the last verdict with today's inputs. `due`: there is none. */
-  readonly state: 'passed' | 'failed' | 'skipped' | 'due'
+  /** The last verdict with today's inputs. `due`: there is none. */
+  readonly state: Verdict['outcome'] | 'due'
   /** Its last verdict is a failure, with whichever inputs. */
   readonly hasFailedLast: boolean
   /** When it last began. Empty if it never ran. */
@@ -19,7 +19,7 @@ export function standingOf(verdicts: readonly Verdict[], inputs: string): Standi
   const whole = verdicts.filter(({ outcome }) => outcome !== 'stopped')
   const current = whole.filter((verdict) => verdict.inputs === inputs)
   return {
-    state: (current.at(-1)?.outcome ?? 'due') as Standing['state'],
+    state: current.at(-1)?.outcome ?? 'due',
     hasFailedLast: whole.at(-1)?.outcome === 'failed',
     beganAt: verdicts.at(-1)?.beganAt ?? '',
     seconds:

@@ -5,8 +5,11 @@ import { join } from 'node:path'
 
 export interface Verdict {
   readonly unit: string
-  /** `skipped`: at least one test of the unit did not run. `stopped`: the run has ended, or another unit in its process has failed. */
-  readonly outcome: 'passed' | 'failed' | 'skipped' | 'stopped'
+  /**
+   * `skipped`: at least one test of the unit did not run. `unclear`: another unit in its process has failed. `stopped`: the
+   * run has ended before the unit.
+   */
+  readonly outcome: 'passed' | 'failed' | 'skipped' | 'unclear' | 'stopped'
   /** Absent if the inputs changed during the run, so that nobody knows which files the unit has met. */
   readonly inputs?: string
   readonly beganAt: string

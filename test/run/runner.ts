@@ -168,7 +168,7 @@ function watch(subtest: Base, names: readonly string[]): (unit: string) => Resul
       // A file can fail after its end, when another file gets the blame. So no file of a failed process has a pass.
       const isOtherBlamed =
         [...files.values()].some(({ isOk }) => !isOk) && (own.isOk || !files.has(unit))
-      return { outcome: isOtherBlamed ? 'stopped' : 'failed', seconds }
+      return { outcome: isOtherBlamed ? 'unclear' : 'failed', seconds }
     }
     if (own.reasons.length === 0) return { outcome: 'passed', seconds }
     return { outcome: 'skipped', seconds, reasons: [...new Set(own.reasons)] }
