@@ -6,7 +6,7 @@
 import { spawnSync } from 'node:child_process'
 import { createHash } from 'node:crypto'
 import * as fs from 'node:fs'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import {
   codeHashOf,
   type Entry,
@@ -18,7 +18,7 @@ import {
 } from '../shared/manifest.ts'
 import type { Offer } from '../shared/steps.ts'
 import { addOnProblem } from './add-ons.ts'
-import { makeRoom, moveToTrash, objectOf, readJson, remove, unless } from './room.ts'
+import { makeRoom, objectOf, readJson, remove, unless } from './room.ts'
 
 /** What members need to know of a release without reading its manifest. */
 export interface Summary extends Omit<Manifest, 'entries'> {
@@ -158,13 +158,52 @@ export class Draft {
     const target = join(this.#folder, this.#release)
     for (const ending of ['.manifest', '.summary'])
       fs.renameSync(this.#draft + ending, target + ending)
-    const isChanged = fs.existsSync(target) && firstChanged(target, manifest) !== undefined
-    const trash = isChanged ? moveToTrash(target) : undefined
     // Another member of the machine may have been faster.
     if (!fs.existsSync(target)) unless(['ENOTEMPTY'], () => fs.renameSync(this.#draft, target))
+    else if (firstChanged(target, manifest)) this.#repair(target, manifest)
     flush(this.#folder)
-    if (trash) unless(['ENOENT'], () => remove(trash))
     this.discard()
+  }
+
+  /** Code may work in any folder of the release, so the folders stay, and each damaged entry is replaced in one step. */
+  #repair(target: string, manifest: Manifest): void {
+    const entries = [...manifest.entries, ...linksOf(manifest)]
+    const changed = new Set<string>()
+    const unlock = (folder: string): void => {
+      fs.chmodSync(folder, 0o755)
+      changed.add(folder)
+    }
+    for (const entry of entries) {
+      if (isIntact(target, entry, manifest)) continue
+      const [path, kind] = entry
+      const [from, to] = [join(this.#draft, path), join(target, path)]
+      unlock(dirname(to))
+      if (kind === 'folder' || fs.lstatSync(to, { throwIfNoEntry: false })?.isDirectory())
+        remove(to)
+      if (kind === 'folder') {
+        fs.mkdirSync(to, { recursive: true })
+        changed.add(to)
+      } else {
+        fs.chmodSync(dirname(from), 0o755)
+        fs.renameSync(from, to)
+      }
+    }
+    // An editor may have left a backup, which a route would serve.
+    const pushed = new Set(entries.map(([path]) => join(target, path)))
+    const folders = entries
+      .filter(([, kind]) => kind === 'folder')
+      .map(([path]) => join(target, path))
+    for (const folder of [target, ...folders]) {
+      for (const name of fs.readdirSync(folder)) {
+        if (pushed.has(join(folder, name))) continue
+        unlock(folder)
+        remove(join(folder, name))
+      }
+    }
+    for (const folder of changed) {
+      fs.chmodSync(folder, 0o555)
+      flush(folder)
+    }
   }
 
   #objectOf(entry: Entry): string {
@@ -209,13 +248,23 @@ export function changedFile(folder: string, release: string): string | undefined
   return firstChanged(path, readJson<Manifest>(`${path}.manifest`))?.[0]
 }
 
-function firstChanged(path: string, manifest: Manifest): Entry | undefined {
-  // A member of 0.7.0 builds a release without the links to its linked folders.
-  const lacks = ([link]: Entry): boolean =>
-    !fs.lstatSync(`${path}/${link}`, { throwIfNoEntry: false })
-  const differs = (entry: Entry): boolean =>
-    isFile(entry) && !isAsPushed(`${path}/${entry[0]}`, entry)
-  return linksOf(manifest).find(lacks) ?? manifest.entries.find(differs)
+function firstChanged(root: string, manifest: Manifest): Entry | undefined {
+  const entries = [...linksOf(manifest), ...manifest.entries]
+  return entries.find((entry) => !isIntact(root, entry, manifest))
+}
+
+function isIntact(root: string, entry: Entry, { linked = [] }: Manifest): boolean {
+  const [path, kind, , content] = entry
+  const at = `${root}/${path}`
+  if (isFile(entry)) return isAsPushed(at, entry)
+  try {
+    const stats = fs.lstatSync(at)
+    if (kind === 'folder') return stats.isDirectory()
+    // A member of 0.7.0 builds a release without the links to its linked folders, so code may have put its data there.
+    return linked.includes(path) || fs.readlinkSync(at) === content
+  } catch {
+    return false
+  }
 }
 
 /** Neither its size nor its time shows each edit of a file, so its content is read. */

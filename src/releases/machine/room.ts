@@ -1,7 +1,7 @@
 /** Deletes releases, and makes room for a new one. It blocks, so only `disk-process.ts` and `disk.ts` call it. */
 import { randomUUID } from 'node:crypto'
 import * as fs from 'node:fs'
-import { dirname, join } from 'node:path'
+import { join } from 'node:path'
 import { type Entry, isFile, type Manifest, RELEASE_NAME, refuse } from '../shared/manifest.ts'
 
 /** The store may be on the same disk. */
@@ -70,7 +70,7 @@ export function deleteReleases(
 ): void {
   for (const release of releases) {
     const path = join(folder, release)
-    moveToTrash(path)
+    unless(['ENOENT'], () => fs.renameSync(path, join(folder, `trash-${randomUUID()}`)))
     for (const ending of ['.manifest', '.summary']) remove(path + ending)
   }
   for (const name of fs.readdirSync(folder)) {
@@ -82,13 +82,6 @@ export function deleteReleases(
     if (!kept.has(name) && fs.statSync(object, { throwIfNoEntry: false })?.nlink === 1)
       fs.rmSync(object, { force: true })
   }
-}
-
-/** Returns the new path. */
-export function moveToTrash(release: string): string {
-  const trash = join(dirname(release), `trash-${randomUUID()}`)
-  unless(['ENOENT'], () => fs.renameSync(release, trash))
-  return trash
 }
 
 export function readJson<T>(file: string): T {
