@@ -58,7 +58,8 @@ export interface NodeCode {
   readonly isDeploying: boolean
   /** A deploy has stopped, and has left workers with its code, although they can return to the accepted code. */
   readonly hasStranded: boolean
-  readonly hasJobs: boolean
+  /** The working directories of its jobs. */
+  readonly jobFolders: readonly string[]
   /** Undoes the running trial, and gives up a deploy whose workers wait. */
   cancel(): void
   /** Ends the running deploy or trial within seconds. */

@@ -305,7 +305,7 @@ export class Node {
         this.#parts.trials.cancel()
         deploy.giveWay()
       },
-      hasJobs: jobs.counts.running > 0,
+      jobFolders: jobs.workingDirectories,
     }
   }
 

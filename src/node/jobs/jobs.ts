@@ -100,6 +100,10 @@ export class Jobs {
     return this.#own.counts
   }
 
+  get workingDirectories(): string[] {
+    return this.#own.workingDirectories
+  }
+
   get infos(): ProcessInfo[] {
     return this.#own.runner.infos
   }

@@ -29,6 +29,7 @@ const ENVIRONMENT = ['PATH', 'HOME', 'USER', 'LANG', 'LC_ALL', 'TZ', 'TMPDIR']
 
 interface OwnJob {
   readonly info: JobInfo
+  readonly cwd: string
   /** Why the node ended the job, which must run again elsewhere. */
   requeue: 'drained' | 'fenced' | undefined
   /** An operator ended the job: it does not run again. */
@@ -89,6 +90,10 @@ export class OwnJobs {
     return [...this.#running.keys()]
   }
 
+  get workingDirectories(): string[] {
+    return Array.from(this.#running.values(), ({ cwd }) => cwd)
+  }
+
   get counts(): { readonly running: number; readonly ended: number } {
     return { running: this.#running.size, ended: this.#ended }
   }
@@ -128,6 +133,7 @@ export class OwnJobs {
         : undefined
     const job: OwnJob = {
       info,
+      cwd: folder,
       requeue: undefined,
       killed: false,
       why,

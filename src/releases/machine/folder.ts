@@ -15,7 +15,7 @@ import {
   symlink,
   writeFile,
 } from 'node:fs/promises'
-import { dirname, join } from 'node:path'
+import { dirname, join, relative, sep } from 'node:path'
 import type { Readable } from 'node:stream'
 import { z } from 'zod'
 import { entryUrl } from '../../base/child-process.ts'
@@ -88,6 +88,12 @@ export class ReleaseFolder {
     if (!RELEASE_NAME.test(release))
       refuse('the requested name is not the name of a release; `aries releases` lists the names')
     return join(this.path, release)
+  }
+
+  /** The release that contains this real path, if any does. */
+  releaseAt(path: string): string | undefined {
+    const [name = ''] = relative(this.path, path).split(sep)
+    return RELEASE_NAME.test(name) ? name : undefined
   }
 
   has(release: string): boolean {

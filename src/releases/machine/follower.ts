@@ -278,6 +278,7 @@ export class Follower {
       if (checked?.token !== token || !this.#refresh)
         refuse('the member has restarted during the push; push again')
       this.#stage ??= { ...checked, terms, before: this.#serving!.member.config }
+      await this.#recordUse()
       await this.#apply(checked.release)
     })
   }
@@ -504,15 +505,27 @@ export class Follower {
   }
 
   async #tidy(): Promise<void> {
-    const { member, code } = this.#serving!
-    const { inUse = [], hasJobs = false } = code?.() ?? {}
-    const { release } = member.config
-    // A job runs from the release that was accepted at its start.
-    const all = [...inUse, ...(release ? [release] : []), ...(hasJobs ? this.#record.inUse : [])]
-    await this.copy.write(() => ({ inUse: [...new Set(all)].sort() }))
+    await this.#recordUse()
     if (this.#ledAttempt) return
     if (this.folder.hasDraft) await this.folder.discardDraft()
     await this.folder.deleteUnused(this.#record)
+  }
+
+  /** Tells all members of the machine which releases they must not delete. */
+  async #recordUse(): Promise<void> {
+    const { member, code } = this.#serving!
+    const { release, inUse = [], jobFolders = [] } = code?.() ?? {}
+    const all = [
+      ...inUse,
+      ...jobFolders.map((path) => this.folder.releaseAt(path)),
+      // Processes that start on demand will need its folder.
+      release,
+      member.config.release,
+      this.#stage?.release,
+      // The other members cannot write their records either, and may still run any release that was tried since then.
+      ...(this.copy.unsaved ? [...this.#record.inUse, this.ledger.history.at(-1)?.release] : []),
+    ].filter((each) => each !== undefined)
+    await this.copy.write(() => ({ inUse: [...new Set(all)].sort() }))
   }
 
   #fail(error: unknown, { version }: Ledger): void {

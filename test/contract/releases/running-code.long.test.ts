@@ -1,5 +1,6 @@
 /** Code that runs keeps the folder of its release, through repairs and on a full disk. */
 import { execFileSync, spawnSync } from 'node:child_process'
+import { randomBytes } from 'node:crypto'
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import t from 'tap'
@@ -96,6 +97,7 @@ export default function ({ url }) {
   const beside = ['nsenter', '-t', pid(), '--user', '--mount', '--preserve-credentials', '--wd']
   await fleet.start('a', 'n1', ports[3]!, {}, beside)
   const first = await fleet.push()
+  const pushed: string[] = []
   const report = async (): Promise<string> => (await fleet.aries('run', 'report.js')).stdout
 
   await t.test('a repair keeps the folders in which tasks and jobs work', async (t) => {
@@ -120,5 +122,32 @@ export default function ({ url }) {
       'page.txt',
       'parts',
     ])
+  })
+
+  await t.test('a job keeps its release, and no other one, when room is needed', async (t) => {
+    const pushLarge = (): Promise<string> => {
+      fleet.write({ large: randomBytes(18_000_000) })
+      return fleet.push()
+    }
+    // Tasks stay in the first release, so only the job works in this one.
+    configure('second')
+    await fleet.push()
+    const printed = await whileCodeWaits(report, async () => {
+      for (let i = 0; i < 4; i++) pushed.push(await pushLarge())
+    })
+    t.equal(printed, 'report\n')
+    t.notOk(existsSync(onDisk('releases', pushed[0]!)), 'an old release has given way')
+  })
+
+  await t.test('an old process keeps its release while no member can record that', async (t) => {
+    t.throws(() => writeFileSync(onDisk('log'), Buffer.alloc(40_000_000)), /ENOSPC/)
+    t.match(await fleet.aries('rollback', pushed[1]!), { code: 0 })
+    const download = (): Promise<string> => get(web, '/later')
+    const text = await whileCodeWaits(download, async () => {
+      t.match(await fleet.aries('rollback', pushed[3]!), { code: 0 })
+      configure('third')
+      t.match(await fleet.aries('push', '--trial', '0'), { code: 1, stderr: /is full/ })
+    })
+    t.equal(text, 'later page')
   })
 })
