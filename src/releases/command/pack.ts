@@ -181,7 +181,9 @@ class Walk {
       const todo = `copy the files into the project, or list the link in ${IGNORE_FILE}`
       refuse(`the link ${path} leads out of the project, to ${target}; ${todo}`)
     }
-    if (isOwn(path)) this.#packages.readText(slashed(relative(this.#folder, target)))
+    const targetPath = slashed(relative(this.#folder, target))
+    if (isOwn(path)) this.#packages.readText(targetPath)
+    this.#packages.readLink(path, targetPath)
     this.#entries.push([path, 'link', 0, slashed(relative(dirname(link), target)) || '.'])
   }
 

@@ -112,6 +112,12 @@ export class SparePackages {
     } else this.readText(decodeText(bytes).replace(/(?:"\$schema":|#:schema) *\S+/, ''))
   }
 
+  /** pnpm installs an alias, such as `"schema": "npm:zod"`, as a link to the one copy of its package. */
+  readLink(path: string, target: string): void {
+    const name = /(?:^|\/)node_modules\/((?:@[^/]+\/)?[^/]+)$/.exec(path)?.[1]
+    if (name !== undefined && name !== 'aries') this.#spare.get(target)?.names.push(name)
+  }
+
   readText(text: string): void {
     for (const [, quoted, inBackticks, inPath] of text.matchAll(this.#mention))
       this.#wanted.add((quoted ?? inBackticks ?? inPath)!)

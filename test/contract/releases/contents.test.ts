@@ -139,6 +139,40 @@ t.test(
   },
 )
 
+t.test('a package that pnpm shares with Aries travels under an alias, too', async (t) => {
+  const at = (name: string, inside = name): string => `.pnpm/${inside}@1/node_modules/${name}`
+  const shared = ['ms', 'unused', 'ws', 'yaml', 'zod']
+  const links = [
+    ['aries', at('aries')],
+    ['mailer', at('mailer')],
+    ['schema', at('zod')],
+    ['@old/sockets', at('ws')],
+    [at('ms-cjs', 'mailer'), at('ms')],
+    ['../api/node_modules/settings', at('yaml')],
+    ...shared.map((name) => [at(name, 'aries'), at(name)]),
+  ]
+  const dependencies = { schema: 'npm:zod@1', '@old/sockets': 'catalog:', mailer: '1', aries: '1' }
+  const folder = projectWith(
+    t,
+    {
+      'package.json': JSON.stringify({ dependencies }),
+      'api/package.json': JSON.stringify({ dependencies: { settings: 'npm:yaml@1' } }),
+      ...manifests({
+        [at('aries')]: needs(...shared),
+        [at('mailer')]: { dependencies: { 'ms-cjs': 'npm:ms@1' } },
+        ...Object.fromEntries(shared.map((name) => [at(name), {}])),
+      }),
+    },
+    Object.fromEntries(links.map((link) => link.map((path) => `node_modules/${path}`))),
+  )
+  const packages = await packagesOf(folder)
+  t.same(
+    shared.filter((name) => packages.includes(at(name))),
+    ['ms', 'ws', 'yaml', 'zod'],
+  )
+  t.ok(packages.includes('schema'), 'its link travels')
+})
+
 t.test(
   'a Cloudflare project of pnpm keeps the way to its esbuild, and names its environment',
   async (t) => {
