@@ -240,6 +240,41 @@ t.test('a lost replication slot is no old snapshot', async (t) => {
   t.equal(await rowIdOf(ids[0]!), first)
 })
 
+t.test('a parallel VACUUM is no old snapshot, also for a user with few rights', async (t) => {
+  await admin.query("CREATE ROLE shop LOGIN PASSWORD 'shop'")
+  await admin.query('CREATE DATABASE shop OWNER shop')
+  const url = new URL('/shop', postgres.url)
+  const [other, vacuum] = [
+    await adminOf(t, { ...postgres, url: url.href }),
+    await adminOf(t, { ...postgres, url: url.href }),
+  ]
+  await other.query(`CREATE TABLE orders AS
+      SELECT n, md5(n::text) AS a, md5(n || 'b') AS b FROM generate_series(1, 50000) n;
+    CREATE INDEX ON orders (a); CREATE INDEX ON orders (b)`)
+  await other.query('VACUUM orders')
+  await other.query('DELETE FROM orders WHERE n < 10')
+  // The delay stands for a large table.
+  await vacuum.query('SET vacuum_cost_delay = 100; SET vacuum_cost_limit = 1')
+  const vacuumed = vacuum.query('VACUUM (INDEX_CLEANUP on) orders').catch(() => undefined)
+  const hasWorker = async (): Promise<boolean> =>
+    (
+      await other.query(`SELECT FROM pg_stat_activity JOIN pg_locks USING (pid)
+        WHERE backend_type = 'parallel worker' AND relation = 'orders'::regclass`)
+    ).rowCount === 1
+  await until('the VACUUM has a worker', hasWorker)
+
+  url.username = url.password = 'shop'
+  const { ids, commit } = await counters(await storeOf(t, url.href), 1)
+  const rowId = async (): Promise<string> =>
+    (await other.query('SELECT id FROM aries_workers WHERE key = $1', [ids[0]!.key])).rows[0].id
+  const first = await rowId()
+  await commit(1_500)
+  t.equal(await rowId(), first)
+  t.ok(await hasWorker(), 'the VACUUM has run all the time')
+  await other.query('SELECT pg_cancel_backend(pid) FROM pg_stat_progress_vacuum')
+  await vacuumed
+})
+
 t.test('a user who may not see snapshots asks for them only once', async (t) => {
   await admin.query("CREATE ROLE plain LOGIN PASSWORD 'plain'")
   await admin.query('CREATE DATABASE plain OWNER plain')

@@ -17,11 +17,21 @@ const FILLFACTOR = { usual: 80, low: 10 }
  * Every user may see the transaction ids and application names of all sessions, but only some may see their times. A
  * snapshot in another database does not matter, but an open transaction there does. A standby has no database. Of sessions
  * with the same age, the one that has written is the cause. A `VACUUM`, its parallel workers and a lost slot show an `xmin`, but
- * keep no versions.
+ * keep no versions. Only some users may see the leader of a worker, but all may see that both have a lock which excludes all others.
  */
 const OLDEST = {
   name: 'aries-oldest-snapshot',
-  text: `SELECT pg_snapshot_xmax(pg_current_snapshot())::text::bigint AS next_xid, o.*,
+  text: `WITH locks AS (
+      SELECT pid, database, relation FROM pg_locks
+      WHERE locktype = 'relation' AND mode = 'ShareUpdateExclusiveLock' AND granted
+        AND EXISTS (SELECT FROM pg_stat_progress_vacuum)
+    ), vacuums AS (
+      SELECT pid FROM pg_stat_progress_vacuum
+      UNION ALL
+      SELECT worker.pid FROM pg_stat_progress_vacuum JOIN locks leader USING (pid)
+        JOIN locks worker USING (database, relation)
+    )
+    SELECT pg_snapshot_xmax(pg_current_snapshot())::text::bigint AS next_xid, o.*,
       c.reloptions, age(c.xmin) > coalesce(o.age, 0) AS is_set_before
     FROM pg_class c LEFT JOIN (
       SELECT greatest(age(backend_xid),
@@ -31,7 +41,7 @@ const OLDEST = {
           || coalesce(' (' || nullif(application_name, '') || ')', '') AS holder,
         (extract(epoch FROM clock_timestamp() - xact_start) * 1000)::bigint AS age_ms
       FROM pg_stat_activity
-      WHERE pid <> pg_backend_pid() AND coalesce(leader_pid, pid) NOT IN (SELECT pid FROM pg_stat_progress_vacuum)
+      WHERE pid <> pg_backend_pid() AND pid NOT IN (SELECT pid FROM vacuums)
       UNION ALL
       SELECT age(xmin), NULL, 'the replication slot ' || slot_name, NULL FROM pg_replication_slots
       WHERE wal_status IS DISTINCT FROM 'lost'
