@@ -332,6 +332,7 @@ request begins a new worker. To keep the state, run \`aries checkpoint\` first.`
     )
     .option('--yes', 'do not ask before a route or listener with traffic is removed')
     .option('--force', FORCE_HELP)
+    .option('--list-kept', 'name the deleted files that stay public for open pages')
     .notes(`
 Every member receives and checks the release. If one objects, or the release fails its trial, the cluster
 keeps the release that it has. Ctrl-C undoes the push. Machines opt in: see docs/reference/releases.md.
@@ -345,6 +346,7 @@ With --force --trial 0, all nodes switch at once, and running turns get 5 s.`)
     .argument('[release]', 'its name, or the first characters of it (default: the release before)')
     .option('--yes', 'do not ask before a route or listener with traffic is removed')
     .option('--force', FORCE_HELP)
+    .option('--list-kept', 'name the deleted files that stay public for open pages')
     .notes(`
 The machines have the last ten accepted releases. A rollback has no trial, and keeps the cluster file.
 All nodes switch at once, and running turns get 5 s.`)

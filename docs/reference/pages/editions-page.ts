@@ -28,7 +28,7 @@ const CHANGES: Readonly<Record<Setting, { readonly place: string; readonly notic
   keepAssetsMs: {
     place: 'push',
     noticed:
-      'A deleted file with a hash in its name [is still served](releases.md#scripts-of-open-pages) for this time after the push.',
+      'A deleted file that a bundler has made for pages [is still served](releases.md#scripts-of-open-pages) for this time after the push.',
   },
   sparePackages: {
     place: 'push',

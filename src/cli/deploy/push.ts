@@ -20,6 +20,7 @@ interface Options extends ReadOptions, ConfigOptions {
   readonly trial?: number
   readonly dryRun?: boolean
   readonly force?: boolean
+  readonly listKept?: boolean
 }
 
 type Commands = Awaited<ReturnType<typeof commands>>
@@ -45,23 +46,23 @@ export async function push(options: Options): Promise<number> {
   const code = await commands()
   if (options.dryRun) return show(await code.dryRun(configFile, await accessOf(options)), options)
   return change(options, (access, tools) =>
-    code.push(
-      { configFile, trialMs: options.trial, isForced: options.force === true },
-      access,
-      tools,
-    ),
+    code.push({ configFile, trialMs: options.trial, ...changeOptionsOf(options) }, access, tools),
   )
 }
 
 export async function rollback(name: string | undefined, options: Options): Promise<number> {
   const code = await commands()
   return change(options, (access, tools) =>
-    code.rollback({ name, isForced: options.force === true }, access, tools),
+    code.rollback({ name, ...changeOptionsOf(options) }, access, tools),
   )
 }
 
 export async function releases(options: Options): Promise<number> {
   return show(await (await commands()).history(await accessOf(options)), options)
+}
+
+function changeOptionsOf({ force, listKept }: Options) {
+  return { isForced: force === true, listsKept: listKept === true }
 }
 
 async function accessOf({ admin, config }: Options): Promise<Access> {

@@ -50,7 +50,7 @@ export const pushSchema = z
     keepAssetsMs: quantity('ms', 0, DAYS_30_MS)
       .optional()
       .describe(
-        'How long after a push or rollback the fronts still serve the files with a hash in their name that the replaced release has. With more than 0, they also serve those of the release on trial. Default: 24 hours in edition 2, otherwise 0.',
+        'How long after a push or rollback the fronts still serve the files that a bundler has made for the pages of the replaced release. With more than 0, they also serve those of the release on trial. Default: 24 hours in edition 2, otherwise 0.',
       ),
     sparePackages: z
       .enum(['stay', 'travel'])
@@ -106,24 +106,50 @@ export interface PushedFiles {
   readonly root: string
   /** The links to the folders of `push.linkedFolders`. */
   readonly links: readonly string[]
-  /** The file with the front's `AssetList`. */
-  readonly listFile: string
-  /** Of its own `AccessRule`s. */
-  readonly ruleIds: readonly string[]
+  /** The folder with the front's `AssetList` in `list.json`, and the `KeptAssets` of each release in `NAME.json`. */
+  readonly keptFolder: string
+  readonly routes: readonly RouteTerms[]
   readonly keepAssetsMs: number
 }
 
-/** A route that keeps some clients from the paths that begin with `prefix`, in lower case. */
-export interface AccessRule {
-  readonly id: string
-  readonly prefix: string
+/** Which requests a route takes, and which files it serves. Its hashes are equal for equal routes of two releases. */
+export interface RouteTerms {
+  /** See `positionOf`. */
+  readonly position: number
+  readonly paths: readonly string[]
+  /** Undefined: the route has no host, or one with a wildcard. */
+  readonly hosts?: readonly string[] | undefined
+  /** It matches GET or HEAD. */
+  readonly takesReads: boolean
+  /** It has no condition but its paths. */
+  readonly isUnconditional: boolean
+  /** A hash of all its conditions, and of who can reach the listeners. */
+  readonly conditions: string
+  /** A hash of its access rules. Undefined: it admits everyone. */
+  readonly access?: string | undefined
+  /** Undefined: it serves no folder of the release. */
+  readonly files?:
+    | {
+        /** Relative to the release. */
+        readonly folder: string
+        /** Equal for routes that find the name of a file in the same way. */
+        readonly naming: string
+        /** What stands before the name of a file in the path of its request. Undefined: that is not known. */
+        readonly urlPrefix?: string | undefined
+      }
+    | undefined
+}
+
+export interface KeptAssets {
+  readonly routes: readonly RouteTerms[]
+  /** The paths of the files that a bundler has made for pages. */
+  readonly assets: readonly string[]
 }
 
 /** `endedAtMs`: when the last push or rollback ended that has tried, brought or replaced the release. The newest first. */
 export type AssetList = readonly {
   readonly release: string
   readonly endedAtMs: number
-  readonly rules: readonly AccessRule[]
 }[]
 
 /** How the processes start that run the modules of a pushed release. */

@@ -1,6 +1,6 @@
 import type { Stats } from 'node:fs'
 import { access, constants, realpath, stat } from 'node:fs/promises'
-import { dirname, join, posix, sep } from 'node:path'
+import { dirname, join, relative, sep } from 'node:path'
 import { inFolder, isCongested } from '../../base/file-calls.ts'
 import { limitError } from '../../base/limits.ts'
 import { DEV } from '../../config/running.ts'
@@ -9,7 +9,8 @@ import type { PushedFiles } from '../../config/schema/push.ts'
 import { cachedNowMs } from '../../net/time.ts'
 import { CODINGS, type Coding } from '../../route/codings.ts'
 import { PrecompressedCheck } from './compressed-copies.ts'
-import { hasHash, isHashedAsset, sameFolderOfOthers } from './hashed-assets.ts'
+import { lookOf } from './hashed-names.ts'
+import { gaveAlike, otherReleases } from './kept-assets.ts'
 
 /** How long found and read files are cached. In development not at all, so that authors see their changes. */
 export const CACHE_MS = process.env[DEV] === '1' ? 0 : 1_000
@@ -46,8 +47,8 @@ export type Roots = readonly [served: string, ...linked: string[]]
 export type Found = FoundFile | FoundFolder | ListedFolder | undefined
 
 export type FinderConfig = Pick<FilesConfig, 'files' | 'index' | 'extensions' | 'browse'> & {
-  /** What stands before the name of a file in the path of its request. Undefined: the route rewrites the path. */
-  readonly urlPrefix?: string | undefined
+  /** Of the route. */
+  readonly position?: number | undefined
 }
 
 /** Finds the files of one folder. Never leaves it, not even through links. */
@@ -128,16 +129,16 @@ export class FileFinder {
   }
 
   async #findInOtherRelease(name: string): Promise<FoundFile | undefined> {
-    const { files, urlPrefix } = this.#config
+    const { files, position } = this.#config
     const pushed = this.#pushed
-    if (!pushed?.keepAssetsMs || !isWithin(files, [pushed.root])) return undefined
-    if (hasHash(join(files, name)) === 'no') return undefined
-    const urlPath = urlPrefix === undefined ? undefined : posix.join('/', urlPrefix, name)
-    for (const folder of await sameFolderOfOthers(files, urlPath, pushed)) {
-      const root = await realpath(folder).catch(() => undefined)
-      const found = root === undefined ? undefined : await this.#lookUp([root], name)
-      if (found?.kind === 'file' && this.isPushed(found.path) && (await isHashedAsset(found.path)))
-        return found
+    if (!pushed?.keepAssetsMs || lookOf(join(files, name)) === 'none') return undefined
+    const route = pushed.routes.find((each) => each.position === position)
+    if (!route?.files) return undefined
+    for (const { root, routes, assets } of await otherReleases(pushed)) {
+      const folder = await realpath(join(root, route.files.folder)).catch(() => undefined)
+      const found = folder === undefined ? undefined : await this.#lookUp([folder], name)
+      const isAsset = found?.kind === 'file' && assets.has(relative(root, found.path))
+      if (isAsset && gaveAlike(routes, pushed.routes, route, name)) return found
     }
     return undefined
   }

@@ -175,12 +175,7 @@ export class RoutePlanner implements Planner {
             this.#toUpstreams(route, steps, list, urls),
           )
         case 'files':
-          return this.#toFiles(
-            route,
-            steps,
-            pushedFiles,
-            all.every(({ path }) => path === route.path),
-          )
+          return this.#toFiles(route, steps, pushedFiles)
         case 'redirect':
           return this.#redirect(route, steps)
         case 'respond':
@@ -486,16 +481,13 @@ export class RoutePlanner implements Planner {
 
   /** Serves the file of a request if `tryFiles` has it. */
   #tryFiles(
-    { tryFiles, rewrite }: RouteOf<'upstreams'>,
+    { tryFiles, rewrite, position }: RouteOf<'upstreams'>,
     steps: RouteSteps,
     pushed: PushedFiles | undefined,
     otherwise: Serve,
   ): Serve {
     if (tryFiles === undefined) return otherwise
-    const files = new FileServer(
-      { files: tryFiles, index: 'index.html', urlPrefix: rewrite === undefined ? '' : undefined },
-      pushed,
-    )
+    const files = new FileServer({ files: tryFiles, index: 'index.html', position }, pushed)
     const picker = new OnlyPicker(filesTarget(files), this.#deps.stats)
     return (head, match, answerHeaders) => {
       const { method, upgrade, target } = head
@@ -511,16 +503,9 @@ export class RoutePlanner implements Planner {
     }
   }
 
-  #toFiles(
-    route: RouteOf<'files'>,
-    steps: RouteSteps,
-    pushed: PushedFiles | undefined,
-    hasOnePath: boolean,
-  ): Serve {
+  #toFiles(route: RouteOf<'files'>, steps: RouteSteps, pushed: PushedFiles | undefined): Serve {
     const { rewrite } = route
-    const isPlain = rewrite === undefined && hasOnePath
-    const urlPrefix = isPlain ? /^([\w.~/-]*)\/\*$/.exec(route.path)?.[1] : undefined
-    const files = new FileServer({ ...route, urlPrefix }, pushed)
+    const files = new FileServer(route, pushed)
     const picker = new OnlyPicker(filesTarget(files), this.#deps.stats)
     return (head, { taken, route: matched }, answerHeaders = NO_HEADERS) => {
       const { path, target } = head

@@ -75,6 +75,8 @@ export interface ChangeResult {
   readonly leftBehind: readonly LeftBehind[]
   readonly sentBytes: number
   readonly restarts: readonly string[]
+  /** The deleted files that fronts still serve to open pages. Undefined: no front has told. */
+  readonly keptFiles: readonly string[] | undefined
   /** Members that do not serve the accepted release, each with its reason. */
   readonly failures: readonly string[]
 }
@@ -139,8 +141,18 @@ export class Change {
       leftBehind: cluster.leftBehind,
       sentBytes: this.#sentBytes,
       restarts: restartLines(this.#findings),
+      keptFiles: await this.#keptFiles(),
       failures,
     }
+  }
+
+  /** Fronts differ if they have missed releases. */
+  async #keptFiles(): Promise<string[] | undefined> {
+    const answers = await Promise.allSettled(
+      this.#running('front').map(({ client }) => client.call('kept', {})),
+    )
+    const lists = answers.flatMap((each) => (each.status === 'fulfilled' ? [each.value.files] : []))
+    return lists.length === 0 && answers.length > 0 ? undefined : [...new Set(lists.flat())].sort()
   }
 
   /** The running code may be broken, so nothing waits for it. */

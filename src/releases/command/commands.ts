@@ -8,7 +8,14 @@ import { commitOf } from './git.ts'
 import { pack } from './pack.ts'
 import { readProjectSettings } from './project-settings.ts'
 import { environmentLines, ignoredLines, staleLines } from './surprises.ts'
-import { type HistoryRow, historyText, leftOutLines, migratedText, sizeText } from './texts.ts'
+import {
+  type HistoryRow,
+  historyText,
+  keptLines,
+  leftOutLines,
+  migratedText,
+  sizeText,
+} from './texts.ts'
 
 export interface Access {
   /** The admin port of any member. */
@@ -22,10 +29,15 @@ export interface Output {
   readonly hasFailed?: boolean
 }
 
-interface PushOptions {
+interface ChangeOptions {
+  readonly isForced: boolean
+  /** Name the deleted files that stay public. */
+  readonly listsKept: boolean
+}
+
+interface PushOptions extends ChangeOptions {
   readonly configFile: string
   readonly trialMs: number | undefined
-  readonly isForced: boolean
 }
 
 export async function dryRun(configFile: string, { keys }: Access): Promise<Output> {
@@ -44,7 +56,7 @@ export async function dryRun(configFile: string, { keys }: Access): Promise<Outp
 }
 
 export async function push(
-  { configFile, trialMs, isForced }: PushOptions,
+  { configFile, trialMs, ...options }: PushOptions,
   access: Access,
   tools: Tools,
 ): Promise<Output> {
@@ -52,7 +64,7 @@ export async function push(
   // The command often runs on a machine of the cluster.
   lowerPriority()
   const packed = pack(settings, access.keys)
-  return change({ kind: 'push', isForced }, access, tools, (ledger) => {
+  return change({ kind: 'push', ...options }, access, tools, (ledger) => {
     for (const line of [sizeText(packed), ...leftOutLines(packed)]) tools.remark(line)
     const commit = commitOf(packed.folder)
     return {
@@ -70,11 +82,11 @@ export async function push(
 }
 
 export function rollback(
-  { name, isForced }: { readonly name: string | undefined; readonly isForced: boolean },
+  { name, ...options }: ChangeOptions & { readonly name: string | undefined },
   access: Access,
   tools: Tools,
 ): Promise<Output> {
-  return change({ kind: 'rollback', isForced }, access, tools, (ledger) => {
+  return change({ kind: 'rollback', ...options }, access, tools, (ledger) => {
     const release = earlierRelease(ledger, name)
     const { commit } = ledger.history.findLast((each) => each.release === release) ?? {}
     tools.remark(`back to release ${release}`)
@@ -112,7 +124,7 @@ export async function history({ admin, keys }: Access): Promise<Output> {
 }
 
 async function change(
-  command: Command,
+  { listsKept, ...command }: Command & ChangeOptions,
   access: Access,
   tools: Tools,
   plan: (ledger: Ledger) => Plan,
@@ -125,7 +137,7 @@ async function change(
     await cluster.readLedger()
     const running = new Change(cluster, plan(cluster.ledger), tools).run()
     const result = await Promise.race([running, cluster.replaced])
-    const { release, members, away, leftBehind, restarts, failures } = result
+    const { release, members, away, leftBehind, restarts, keptFiles, failures } = result
     const lines = [
       `release ${release} is accepted on ${members.join(', ')}`,
       ...away.map((id) => `${id} is away, and fetches the release when it is back`),
@@ -133,6 +145,7 @@ async function change(
         ({ id, why }) => `${id} is left behind, and catches up by itself when it can: ${why}`,
       ),
       ...[migratedText(cluster.ledger) ?? []].flat(),
+      ...(keptFiles ? keptLines(keptFiles, listsKept) : []),
       ...restarts,
       ...failures,
     ]

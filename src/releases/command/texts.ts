@@ -82,6 +82,13 @@ export function restartLines(byMember: ByMember): string[] {
   )
 }
 
+export function keptLines(paths: readonly string[], isListed: boolean): string[] {
+  if (paths.length === 0) return isListed ? ['no deleted file stays public'] : []
+  const verb = paths.length === 1 ? 'stays' : 'stay'
+  const text = `${count(paths.length, 'deleted file')} ${verb} public for open pages (push.keepAssetsMs)`
+  return isListed ? [`${text}:`, ...paths.map(indented)] : [`${text}; --list-kept names such files`]
+}
+
 function indented(text: string): string {
   return text.replace(/^/gm, '  ')
 }

@@ -46,6 +46,7 @@ const JSON_STEPS: {
   stage: (follower, { token, terms }) => follower.stage(token, terms).then(() => ({})),
   unstage: (follower) => follower.unstage().then(() => ({})),
   traffic: (follower) => follower.traffic(),
+  kept: async (follower) => ({ files: await follower.keptFiles() }),
 }
 
 const STREAM_STEPS: Readonly<

@@ -1,10 +1,15 @@
 /** Does one job on the folder of releases. It is a process of its own, so that requests do not wait for it. */
-import { join } from 'node:path'
+import { existsSync, readFileSync, realpathSync } from 'node:fs'
+import { join, relative } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { toAriesError } from '../../base/errors.ts'
 import { contentsOf, isFile, LIMITS, type Manifest, refuse } from '../shared/manifest.ts'
+import { bundledFiles } from './bundled-files.ts'
 import { changedFile, Draft } from './disk.ts'
 import { deleteReleases, readJson } from './room.ts'
+
+/** A larger file is not searched for the names of assets. */
+const SEARCHED_BYTES_MAX = 64 * 1024 ** 2
 
 const [job, folder = '', member = '', ...releases] = process.argv.slice(2)
 const [release = '', ...oldReleases] = releases
@@ -32,16 +37,32 @@ async function send(): Promise<void> {
   await pipeline(contentsOf(join(folder, release), wanted), process.stdout)
 }
 
+async function assets(): Promise<string[]> {
+  const root = join(folder, release)
+  const { entries } = readJson<Manifest>(`${root}.manifest`)
+  const sizes = new Map(entries.filter(isFile).map(([path, , bytes]) => [path, bytes]))
+  const served = (JSON.parse((await wholeInput()).toString()) as string[])
+    .filter((path) => existsSync(join(root, path)))
+    .map((path) => relative(root, realpathSync(join(root, path))))
+  return bundledFiles([...sizes.keys()], served, (path) => {
+    const file = join(root, path)
+    return sizes.get(path)! <= SEARCHED_BYTES_MAX && existsSync(file)
+      ? readFileSync(file, 'latin1')
+      : ''
+  })
+}
+
 async function work(): Promise<object> {
   try {
     if (job === 'offer') return draft.begin(await wholeInput(), oldReleases)
     if (job === 'verify') return { path: changedFile(folder, release) }
+    if (job === 'assets') return { assets: await assets() }
     if (job === 'fill') await draft.fill(input())
     else if (job === 'discard') draft.discard()
     else deleteReleases(folder, releases)
     return {}
   } catch (thrown) {
-    if (job !== 'delete' && job !== 'verify') draft.discard()
+    if (job !== 'delete' && job !== 'verify' && job !== 'assets') draft.discard()
     const { code } = thrown as NodeJS.ErrnoException
     const isFull = code === 'ENOSPC' || code === 'EDQUOT'
     const error = isFull ? new Error(`the disk of ${folder} is full`) : thrown

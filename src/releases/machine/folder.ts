@@ -21,7 +21,6 @@ import { z } from 'zod'
 import { entryUrl } from '../../base/child-process.ts'
 import { AriesError } from '../../base/errors.ts'
 import { reasonOf } from '../../base/files.ts'
-import type { AssetList } from '../../config/schema/push.ts'
 import {
   choiceSchema,
   EMPTY_LEDGER,
@@ -57,7 +56,6 @@ export class ReleaseFolder {
   readonly id: string
   readonly #member: string
   #draftJob: Promise<unknown> = Promise.resolve()
-  #assetText: string | undefined
 
   constructor(path: string, member = '', id = '') {
     this.path = path
@@ -122,18 +120,20 @@ export class ReleaseFolder {
     return join(dirname(this.path), path)
   }
 
-  /** The shards of a front read this file, so that a push need not give them another configuration before its trial. */
-  get assetList(): string {
-    return join(this.path, `${this.#member}.assets.json`)
+  /**
+   * The shards of a front read this folder, so that a push need not give them another configuration before its trial.
+   * A front of 0.8.0 has `MEMBER.assets.json` instead, which says too little, and which it writes anew at each start.
+   */
+  get keptFolder(): string {
+    return join(this.path, `${this.#member}.kept`)
   }
 
-  async setAssetList(list: AssetList): Promise<void> {
-    const text = JSON.stringify(list)
-    if (text === this.#assetText) return
-    const draft = `${this.assetList}.new`
-    await writeFile(draft, text)
-    await rename(draft, this.assetList)
-    this.#assetText = text
+  /** The files in these folders of the release that a bundler has made for pages. */
+  async bundledFiles(release: string, folders: readonly string[]): Promise<string[]> {
+    this.#existing(release)
+    if (folders.length === 0) return []
+    const child = this.#start('assets', [release], Buffer.from(JSON.stringify(folders)))
+    return (await resultOf<{ assets: string[] }>(child)).assets
   }
 
   async summaryOf(release: string): Promise<Summary> {

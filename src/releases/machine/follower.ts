@@ -21,7 +21,7 @@ import {
 } from '../shared/ledger.ts'
 import { refuse } from '../shared/manifest.ts'
 import { type Findings, type MemberState, type Peer, SILENCE_MS_MAX } from '../shared/steps.ts'
-import { AssetLister } from './asset-list.ts'
+import { AssetLister, keptFiles } from './asset-list.ts'
 import { checkRelease } from './check.ts'
 import type { MemberRecord, ReleaseFolder } from './folder.ts'
 import { LedgerCopy } from './ledger-copy.ts'
@@ -299,6 +299,10 @@ export class Follower {
     return { ...counts, isStaged: this.#stage !== undefined }
   }
 
+  keptFiles(): Promise<string[]> {
+    return keptFiles(this.#serving?.member.config.pushedFiles)
+  }
+
   get hasOptedOut(): boolean {
     return this.#machine !== undefined && this.#machine.folder === undefined
   }
@@ -339,7 +343,11 @@ export class Follower {
 
   async #listAssets(config: Config | undefined): Promise<void> {
     if (this.#init.role === 'front' && config?.push.keepAssetsMs)
-      await this.#assets.update(this.ledger, this.#ledAttempt !== undefined)
+      await this.#assets.update(
+        this.ledger,
+        this.#ledAttempt !== undefined,
+        config.push.keepAssetsMs,
+      )
   }
 
   async #loadOther(release: string): Promise<Config> {

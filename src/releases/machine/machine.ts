@@ -14,8 +14,8 @@ import { resolveStore, storeAtStart, storeProblem } from '../../config/store.ts'
 import { Problems } from '../../config/text/problems.ts'
 import type { NodeCode } from '../../member/release-follower.ts'
 import type { Choice } from '../shared/ledger.ts'
-import { rulesOf } from './asset-list.ts'
 import type { ReleaseFolder } from './folder.ts'
+import { routeTermsOf } from './route-terms.ts'
 
 const OWN_SETTINGS = {
   releases: true,
@@ -180,8 +180,8 @@ export async function loadRelease(
     pushedFiles: {
       root,
       links: linkedFolders.map((path) => join(root, path)),
-      listFile: folder.assetList,
-      ruleIds: rulesOf(config).map(({ id }) => id),
+      keptFolder: folder.keptFolder,
+      routes: routeTermsOf(config, root),
       keepAssetsMs,
     },
     releases: { folder: machine.folder! },

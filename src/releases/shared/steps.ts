@@ -100,6 +100,8 @@ export interface Steps {
   stage(input: OfPush & { terms?: Terms }): object
   unstage(input: OfPush): object
   traffic(input: OfPush): TrafficCounts & { isStaged: boolean }
+  /** The deleted files that a front still serves. A member of 0.8.0 refuses the step. */
+  kept(input: object): { files: readonly string[] }
 }
 
 /** `offer` takes a manifest and returns an `Offer`, `fill` takes the missing files. `manifest` and `send` give both. */

@@ -1,6 +1,6 @@
 /** What runs under `aries dev` runs after a push: the working directory, folders that code writes to, and built files. */
 import { existsSync, readFileSync, rmSync, symlinkSync, utimesSync } from 'node:fs'
-import { join } from 'node:path'
+import { join, posix } from 'node:path'
 import { gzipSync } from 'node:zlib'
 import t, { type Test } from 'tap'
 import { stringify } from 'yaml'
@@ -38,11 +38,19 @@ ${stringify(withHeuristics('none'))}`
   fleet.write({ 'config/aries.yaml': text })
 }
 
-/** Replaces the built site. */
+/** Replaces the built site. Its page `app.html` loads a bundle that names all assets. */
 function build(name: string, assets: readonly string[]): void {
   rmSync(join(fleet.project, 'dist'), { recursive: true, force: true })
   fleet.write({ 'views/page.txt': name, 'dist/index.html': name })
   fleet.write(Object.fromEntries(assets.map((path) => [`dist/${path}`, path])))
+  if (assets.length === 0) return
+  const entry = `assets/${name}-Qx7Lm2Zp.js`
+  fleet.write({
+    'dist/app.html': `<script type="module" src="/${entry}"></script>`,
+    [`dist/${entry}`]: assets
+      .map((path) => `import('./${posix.relative('assets', path)}')`)
+      .join('\n'),
+  })
 }
 
 const onBoth = (path: string): Promise<string[]> => Promise.all([get(web1, path), get(web2, path)])
