@@ -505,7 +505,7 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
   responses: operation({
     http: 'GET /api/responses',
     place: 'all-nodes',
-    does: 'Counts the responses that deploys, moves and stops have cut, and those that old processes still finish.',
+    does: 'Counts the responses that deploys, moves and stops have cut, and those that old processes still finish. `aborted` has the turns and host processes that rollbacks, undos and forced pushes have ended.',
     answers: answer<readonly ResponsesInfo[]>('The counts of each node.'),
     errors: [],
   }),
@@ -521,20 +521,29 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
   deploy: operation({
     http: 'POST /api/nodes/{id}/deploy',
     place: 'named-node',
-    does: 'Deploys the code of workers and tasks that is on disk, in new processes. Responds when the deploy is complete. If a class has a new version, its migration is first tested on the stored states; with `"ownStatesOnly":true`, only on the workers of this node. With `"holdsTasks":true`, only workers get the new code. Tasks follow when you call `deploy-tasks`, or when no node has deployed for 10 s. With `"holdsWorkers":true`, the new processes start, but get no work. Call `deploy-tasks`, then repeat this request without `holdsWorkers` to move the workers. If you do not within a minute, the node cancels the deploy. With `"isUrgent":true`, running turns get 5 s, and an old host process that is blocked or does not let its workers go is ended. With `"skipsWait":true`, no move waits for a running response.',
+    does: 'Deploys the code of workers and tasks that is on disk, in new processes. Responds when the deploy is complete. If a class has a new version, its migration is first tested on the stored states; with `"ownStatesOnly":true`, only on the workers of this node. With `"holdsTasks":true`, only workers get the new code. Tasks follow when you call `deploy-tasks`, or when no node has deployed for 10 s. With `"holdsWorkers":true`, the new processes start, but get no work. Call `deploy-tasks`, then repeat this request without `holdsWorkers` to move the workers. If you do not within a minute, the node cancels the deploy. With `"isUrgent":true`, the turns of a class that hangs are aborted, and an old host process that is blocked or does not let its workers go is ended. If you add `"isForced":true`, all running turns get 5 s. With `"skipsWait":true`, no move waits for a running response.',
     answers: answer<DeployReport>(
       'The number of workers moved to the new process, and the reason if the deploy stopped.',
     ),
     body: '{"generation":2}',
     errors: onNode,
     params: ({
-      body: { generation = 0, ownStatesOnly, holdsTasks, holdsWorkers, isUrgent, skipsWait },
+      body: {
+        generation = 0,
+        ownStatesOnly,
+        holdsTasks,
+        holdsWorkers,
+        isUrgent,
+        isForced,
+        skipsWait,
+      },
     }) => ({
       generation: wholeNumberOf(generation, 'generation must be a whole number: {"generation":2}'),
       ...(ownStatesOnly === true && { ownStatesOnly }),
       ...(holdsTasks === true && { holdsTasks }),
       ...(holdsWorkers === true && { holdsWorkers }),
       ...(isUrgent === true && { isUrgent }),
+      ...(isForced === true && { isForced }),
       ...(skipsWait === true && { skipsWait }),
     }),
     // A new version of a class is tried on all its stored states.
@@ -545,6 +554,13 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
     http: 'POST /api/nodes/{id}/deploy-tasks',
     place: 'named-node',
     does: 'Switches the tasks of the node to the new code, after a deploy with `holdsTasks` or `holdsWorkers`. Responds when the fronts use the new tasks and these are warmed up, after 5 s at the latest.',
+    answers: answer<Empty>('An empty object.'),
+    errors: onNode,
+  }),
+  forcedeploy: operation({
+    http: 'POST /api/nodes/{id}/force-deploy',
+    place: 'named-node',
+    does: 'Makes the rollback or undo that runs on the node abort each turn that has run for 5 s, as `--force` does. Responds at once.',
     answers: answer<Empty>('An empty object.'),
     errors: onNode,
   }),

@@ -349,7 +349,7 @@ With --force --trial 0, all nodes switch at once, and running turns get 5 s.`)
     .option('--list-kept', 'name the deleted files that stay public for open pages')
     .notes(`
 The machines have the last ten accepted releases. A rollback has no trial, and keeps the cluster file.
-All nodes switch at once, and running turns get 5 s.`)
+All nodes switch at once. Slow turns finish, unless their class hangs. With --force, they get 5 s.`)
     .example('aries rollback', 'aries rollback 3f9a1c')
     .runs(async () => (await import('./deploy/push.ts')).rollback)
   reading(program, 'deploy', 'load the current code of workers and tasks from disk')

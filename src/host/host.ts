@@ -39,7 +39,7 @@ import { HostTasks } from './tasks/host-tasks.ts'
 import type { TaskRun } from './tasks/task-run.ts'
 import { deleteWorker } from './worker/alarms/schedules.ts'
 import { ClassLoader } from './worker/class-loader.ts'
-import { HungTurns } from './worker/hung-turns.ts'
+import { HungTurns, type HurryOrder } from './worker/hung-turns.ts'
 import { operatorMail, setFrozen, stopMail } from './worker/lifecycle-mail.ts'
 import { versionOf } from './worker/migrate.ts'
 import { ObservedTurns, type ObserveOrder } from './worker/observed-turns.ts'
@@ -361,8 +361,8 @@ export class Host {
     'check-deploy': () => this.#checkDeploy(),
     /** New code is on trial, so all turns are counted for a while. */
     observe: (order: ObserveOrder) => this.#observed.observe(order, this.#deps.clock.nowMs()),
-    /** An urgent deploy empties the host, so turns that hang are given up for a while. */
-    hurry: () => this.#hung.hurry(this.#deps.clock.nowMs()),
+    /** An urgent deploy or an undo empties the host, so turns that hang are given up for a while. */
+    hurry: (order: HurryOrder) => this.#hung.hurry(order, this.#deps.clock.nowMs()),
     'try-migration': ({ id }: { id: WorkerId }) => this.#table.tryMigration(id),
     /** Whether the worker is here, and could try new code. */
     'may-start': ({ id }: { id: WorkerId }) => this.#table.mayStart(formatWorkerId(id)),
@@ -564,7 +564,9 @@ export class Host {
     outcomes.push(...this.#table.work.sampler.take(this.#deps.clock.nowMs()))
     const doMostTurnsBlock = this.#table.work.takeBlocking()
     const samples = { outcomes, commits, doMostTurnsBlock, busyMs: this.#stats.busyMs }
-    this.#deps.controlLoop.tell('stats', { stats, samples, unloaded: this.#classes.failed.reasons })
+    const slowTurns = this.#hung.take(this.#deps.clock.nowMs())
+    const unloaded = this.#classes.failed.reasons
+    this.#deps.controlLoop.tell('stats', { stats, samples, slowTurns, unloaded })
     const tallies = this.#table.work.counts.take()
     if (tallies.length > 0) this.#deps.controlLoop.tell('turns', { tallies })
     this.#deps.memoryReclaimer?.onReport(stats)
@@ -576,6 +578,7 @@ export class Host {
     const isHurried = this.#hung.goesOn(nowMs)
     for (const name of this.#table.active.keys()) {
       const worker = this.#table.awake.get(name)
+      if (worker) this.#hung.watch(worker, nowMs)
       if (worker && isObserved) this.#observed.sweep(worker, nowMs)
       if (worker && isHurried) this.#hung.sweep(worker, nowMs)
       worker?.expire()

@@ -71,11 +71,12 @@ const FUNCTIONS: NodeFunctions = {
   jobkill: async ({ jobs }, { id, signal }) =>
     jobs.kill(jobId(id), signal === undefined ? undefined : signalOf(signal)),
   drain: async ({ node }) => node.drain(),
-  responses: async ({ node, runningWork, config }) => [
+  responses: async ({ node, runningWork, slowTurns, config }) => [
     {
       node: node.id,
       finishing: await runningWork.count({ isOld: true }),
       cut: runningWork.cut,
+      aborted: slowTurns.aborted,
       finishTimeoutMs: config().finishTimeoutMs ?? GRACE_MS,
     },
   ],
@@ -92,11 +93,16 @@ const FUNCTIONS: NodeFunctions = {
       holdsTasks: holdsTasks === true,
       holdsWorkers: holdsWorkers === true,
       isUrgent: isUrgent === true,
+      isForced: params.isForced === true,
       skipsWait: skipsWait === true,
     })
   },
   deploytasks: async ({ deploy }) => {
     await deploy.releaseTasks()
+    return {}
+  },
+  forcedeploy: async ({ deploy }) => {
+    deploy.force()
     return {}
   },
   starttrial: async ({ trials }, plan) => trials.start(plan),

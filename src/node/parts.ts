@@ -8,10 +8,12 @@ import { ForcedOut } from '../gossip/forced-out.ts'
 import type { KnownMember } from '../gossip/types.ts'
 import { listKeys } from '../host/calls/key-lists.ts'
 import type { StoreTrouble } from '../store/store.ts'
+import type { SlowTurns } from '../wire/slow-turns.ts'
 import type { Tally } from '../wire/trial.ts'
 import { Admission } from './admission.ts'
 import { Deploy } from './deploy/deploy.ts'
 import { FailedTurns } from './deploy/failed-turns.ts'
+import { SlowTurnHistory } from './deploy/hanging.ts'
 import { NewerCode } from './deploy/newer-code.ts'
 import { Drain } from './drain.ts'
 import type { NodeDeps, NodeInit } from './init.ts'
@@ -124,8 +126,21 @@ export function nodeParts(
     failedTurns.add(generation, tallies)
     trials.addTurns(generation, tallies)
   }
+  const slowTurns = new SlowTurnHistory()
+  const onSlowTurns = (generation: number, reports: readonly SlowTurns[]): void => {
+    slowTurns.add(generation, reports, world.clock.nowMs())
+    for (const worker of reports.flatMap(({ aborted }) => aborted))
+      log.warn({ worker }, 'a turn was aborted, because its class hangs or a command has --force')
+  }
   const children: Children = new Children(
-    { images, log, world, onTurns, onCut: (count, why) => runningWork.onCut(count, why) },
+    {
+      images,
+      log,
+      world,
+      onTurns,
+      onSlowTurns,
+      onCut: (count, why) => runningWork.onCut(count, why),
+    },
     {
       entry,
       started,
@@ -440,6 +455,8 @@ export function nodeParts(
       store,
       member,
       failedTurns,
+      slowTurns,
+      peers,
       newerCode,
       migrations,
       waits,
@@ -451,7 +468,7 @@ export function nodeParts(
     { node, config },
   )
   const trials: Trials = new Trials(
-    { hosts, pools, open, mover, releases, deploy, peers, log, world },
+    { hosts, pools, open, mover, releases, slowTurns, deploy, peers, log, world },
     { node, config, readFiles, hasStoreTrouble, isWaiting: () => waits.isWaiting },
   )
   const balancer = new Balancer(
@@ -541,6 +558,7 @@ export function nodeParts(
     newerCode,
     trials,
     failedTurns,
+    slowTurns,
     balancer,
     scaler,
     alarmScans,

@@ -45,6 +45,7 @@ export function rpcHandlers(deps: CallDeps): RpcHandlers {
       deps.releases.keep(workerId(params))
       return {}
     },
+    hanging: async () => deps.deploy.evidence,
     printed: async (params) => deps.printed.find(params),
     frontnotes: async ({ known }) => {
       const { changedNotes } = await import('../wire/front-notes.ts')

@@ -10,6 +10,7 @@ import type { Caution, Decision } from '../placement/types.ts'
 import type { ChangedNotes, KnownNotes, NoteChange } from './front-notes.ts'
 import type { JobInfo, JobUsage } from './job.ts'
 import type { PrintedLine, PrintedQuery } from './printed.ts'
+import type { Aborted, ClassEvidence } from './slow-turns.ts'
 import type { NodeReport, TrialOrder } from './trial.ts'
 
 type Figures = Omit<WorkerInfo, 'node'>
@@ -248,6 +249,8 @@ export interface ResponsesInfo {
   /** Those that still run in processes with old code, and the time that such a process gets. */
   readonly finishing: number
   readonly finishTimeoutMs: number
+  /** Absent before 0.9.0. */
+  readonly aborted?: Aborted
 }
 
 /** Start of a node's status note while a command waits for running work. */
@@ -354,6 +357,8 @@ export interface Rpc {
   jobusage: { params: Record<string, never>; result: readonly JobUsage[] }
   /** A node in a trial: the order of its leader. No report: the node takes no part in that trial. */
   trialround: { params: TrialOrder; result: { readonly report?: NodeReport } }
+  /** Any node: what its rollback or undo has found. Nodes of 0.8.0 lack the call. */
+  hanging: { params: Record<string, never>; result: readonly ClassEvidence[] }
   /** The node's own view, for `aries status`. */
   status: { params: Record<string, never>; result: NodeStatusInfo }
 }

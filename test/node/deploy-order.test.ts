@@ -82,3 +82,28 @@ t.test('a rollback goes on when turns begin to hang in all its places for moves'
   hung.resolve()
   t.equal(await moved, 2)
 })
+
+t.test('slow turns never take all places for moves on the way back', async (t) => {
+  const ended = Promise.withResolvers<void>()
+  let isSlow = true
+  const waits = (name: string): boolean => isSlow && name !== 'order/quick'
+  const figuresOf = (name: string) =>
+    waits(name) ? { cannotMove: 'a turn has run for 2 s', staysFor: 'event' } : {}
+  const old = { generation: 1, workers: { ...workers, get: figuresOf } } as unknown as HostProcess
+  const open = new OpenWorkers()
+  for (const key of [...Array(100).keys(), 'quick'])
+    open.opened(old, { class: 'order', key: `${key}` }, 1)
+  const moveInto = async (host: HostProcess, id: WorkerId): Promise<void> => {
+    if (waits(`order/${id.key}`)) await ended.promise
+    open.opened(host, id, 2)
+  }
+  const mover = { moveInto, isMoving: () => false, closeUndeclared: () => false }
+  const init = { concurrency: () => 8, isHurried: () => true, mayWait: () => false }
+  const moves = new DeployMoves({ open, mover, hosts, world: realWorld } as never, init)
+  const moved = moves.all(NEW, new Stop())
+  await until('the quick worker has moved', () => moves.old(2).length === 100)
+  isSlow = false
+  ended.resolve()
+  await until('all workers have moved', () => moves.old(2).length === 0)
+  t.equal(await moved, 101)
+})

@@ -164,6 +164,7 @@ t.test('a deploy gets a new generation while no process runs, as in `aries dev`'
     images: { bundle() {}, settle() {}, read() {}, releases: { pin() {} } },
     member: { announce() {} },
     failedTurns: { begins() {} },
+    slowTurns: { begins() {} },
     open: new OpenWorkers(),
     world: realWorld,
     log: pino({ level: 'silent' }),

@@ -1,7 +1,8 @@
 /** What the commands that change a cluster say about running responses. */
-import { count } from '../../admin/text.ts'
+import { count, harmless } from '../../admin/text.ts'
 import { formatQuantity } from '../../config/text/units.ts'
 import { type NodeStatusInfo, type ResponsesInfo, WAITING } from '../../wire/rpc.ts'
+import type { Aborted } from '../../wire/slow-turns.ts'
 import { remark } from '../terminal/output.ts'
 import type { AdminClient } from './client.ts'
 
@@ -11,14 +12,16 @@ export function waitText(status: NodeStatusInfo | undefined): string | undefined
   return note?.replace('it', status!.id)
 }
 
-/** Call it before a change. The returned function names the responses that were cut since, and those that still run. */
+/** Call it before a change. The returned function names what was cut or aborted since, and the responses that still run. */
 export async function watchResponses(client: AdminClient): Promise<() => Promise<void>> {
   // Members of 0.7.0 do not count.
   const ask = (): Promise<readonly ResponsesInfo[]> => client.call('responses').catch(() => [])
-  const before = new Map((await ask()).map(({ node, cut }) => [node, cut]))
+  const before = new Map((await ask()).map((info) => [info.node, info]))
   return async () => {
-    for (const { node, cut: total, finishing, finishTimeoutMs } of await ask()) {
-      const cut = total - (before.get(node) ?? total)
+    for (const { node, cut: total, aborted, finishing, finishTimeoutMs } of await ask()) {
+      const earlier = before.get(node)
+      if (aborted && earlier?.aborted) remarkOnAborted(node, aborted, earlier.aborted)
+      const cut = total - (earlier?.cut ?? total)
       if (cut > 0) remark(`warning: ${cutText(node, cut)}`)
       if (finishing === 0) continue
       const limit = formatQuantity(finishTimeoutMs, 'ms')
@@ -26,6 +29,21 @@ export async function watchResponses(client: AdminClient): Promise<() => Promise
         `${node} finishes ${count(finishing, 'response')} with the old code, and cuts what still runs after ${limit} (finishTimeoutMs)`,
       )
     }
+  }
+}
+
+function remarkOnAborted(node: string, now: Aborted, before: Aborted): void {
+  const [turns, hosts] = [now.turns - before.turns, now.hosts - before.hosts]
+  if (turns > 0) {
+    const names = harmless([...new Set(now.workers.slice(-turns))].join(', '))
+    const more = turns > now.workers.length ? '; its log names the others' : ''
+    remark(`warning: ${node} has aborted ${count(turns, 'turn')} of ${names}${more}`)
+  }
+  if (hosts > 0) {
+    const what = hosts === 1 ? 'a host process' : `${hosts} host processes`
+    remark(
+      `warning: ${node} has ended ${what}, and aborted all turns there; its log has the reason`,
+    )
   }
 }
 

@@ -132,12 +132,22 @@ async function change(
       return endingWaits(client, () => deployOn(client, { id, ...order }))
     },
     deployTasks: ({ id, address }) => clientAt(address).call('deploytasks', { id }),
+    force: async ({ id, address }) => {
+      const client = clientAt(address)
+      await watch(client)
+      return client.call('forcedeploy', { id })
+    },
     onDeployed: (report) => say(reportText(report, [])),
   }
   try {
     const ask = (question: string): Promise<boolean> => confirm(harmless(question), options.yes)
-    const output = await run(access, { remark: say, confirm: ask, deploy, nodeAdmin, signal })
-    await watching?.then((remarkOnResponses) => remarkOnResponses())
+    const output = await run(access, {
+      remark: say,
+      confirm: ask,
+      deploy,
+      nodeAdmin,
+      signal,
+    }).finally(() => watching?.then((remarkOnResponses) => remarkOnResponses()))
     return show(output, options)
   } catch (error) {
     // After a takeover, an open question or the watch of a trial would keep the process alive.

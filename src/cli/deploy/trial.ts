@@ -92,6 +92,7 @@ export async function trialOfPush(
 export async function cancelTrial(options: ReadOptions): Promise<number> {
   const info = await changing<TrialInfo | { stopped: string }>(options, async (client) => {
     const statuses = await client.call('status')
+    const remarkOnResponses = await watchResponses(client)
     const [running] = await client.call('canceltrial')
     const waiting = statuses.find(
       (status) => waitText(status) && status.notes.some((note) => note.startsWith(DEPLOYING)),
@@ -102,7 +103,7 @@ export async function cancelTrial(options: ReadOptions): Promise<number> {
         'ARIES_E_BAD_REQUEST',
         'no code is on trial, so there is nothing to cancel',
       )
-    return follow(client, running.id, () => false)
+    return follow(client, running.id, () => false).finally(remarkOnResponses)
   })
   if ('stopped' in info) {
     if (options.json) printJson(info)

@@ -8,6 +8,7 @@ import type { Clock } from '../../base/world.ts'
 import type { StoreTrouble } from '../../store/store.ts'
 import type { OwnerAddress } from '../../wire/headers.ts'
 import type { PrintedLine } from '../../wire/printed.ts'
+import type { SlowTurns } from '../../wire/slow-turns.ts'
 import type { Tally } from '../../wire/trial.ts'
 import type { ApplicationLoad } from '../../worker/application.ts'
 import type { KeyPage } from '../../worker/workers.ts'
@@ -64,7 +65,12 @@ export interface OwnedWorker {
 /** `store`: it was dropped because the result of a commit is unknown. */
 export type GoneReason = 'moved' | 'fenced' | 'store' | 'closed'
 
-export interface ServedToHost extends ServedToChild<HostStats, { readonly samples?: HostSamples }> {
+interface HostFindings {
+  readonly samples?: HostSamples
+  readonly slowTurns?: readonly SlowTurns[]
+}
+
+export interface ServedToHost extends ServedToChild<HostStats, HostFindings> {
   /** See `Reserve`. */
   reserve(params: {
     readonly id: WorkerId

@@ -1,6 +1,7 @@
 /** What a host does for a trial of new code, besides counting: it finds turns that hang. */
+import { HUNG_MS } from '../../wire/slow-turns.ts'
 import { OBSERVED_MS, OVERDUE_MS, type TurnCounts } from '../authors/turn-counts.ts'
-import { giveUp, HUNG_MS } from './hung-turns.ts'
+import { giveUp } from './hung-turns.ts'
 import type { OpenWorker } from './open-worker.ts'
 import type { Mail } from './turns/mailbox.ts'
 import type { Turn } from './turns/turn.ts'
@@ -9,10 +10,10 @@ export interface ObserveOrder {
   /** See `TurnCounts`. */
   readonly watched: readonly string[]
   /**
-   * The hung turns that a move does not wait for. `lost`: only those whose sender has gone, or whose worker has timed out
-   * before, so that code that is merely slow fails no request.
+   * A move does not wait for a hung turn whose sender has gone, or whose worker has timed out before. So code that is
+   * merely slow fails no request.
    */
-  readonly givesUp: 'none' | 'lost' | 'hung'
+  readonly givesUp: boolean
 }
 
 export class ObservedTurns {
@@ -20,7 +21,7 @@ export class ObservedTurns {
   readonly #counted = new WeakSet<Mail>()
   /** Watched workers with a turn that has reached its time limit. */
   readonly #timedOut = new Set<string>()
-  #givesUp: ObserveOrder['givesUp'] = 'none'
+  #givesUp = false
   #untilMs = 0
 
   constructor(counts: TurnCounts) {
@@ -67,11 +68,9 @@ export class ObservedTurns {
     worker.mailbox.find(count)
     if (turnMs > worker.config.requestTimeoutMs && this.#counts.watched.has(name))
       this.#timedOut.add(name)
-    if (!worker.isPaused || this.#givesUp === 'none') return
+    if (!worker.isPaused || !this.#givesUp) return
     const isLost = ({ mail }: Turn): boolean => mail.abandoned || this.#timedOut.has(name)
-    const hung = turns.filter(
-      (turn) => nowMs - turn.startedMs >= HUNG_MS && (this.#givesUp === 'hung' || isLost(turn)),
-    )
+    const hung = turns.filter((turn) => nowMs - turn.startedMs >= HUNG_MS && isLost(turn))
     if (hung.length > 0)
       giveUp(worker, hung, `a turn of ${name} hung with the new code, and was given up`)
   }

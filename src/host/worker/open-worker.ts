@@ -332,6 +332,7 @@ export class OpenWorker {
           ? 'an event of a worker took too long (requestTimeoutMs of its class)'
           : 'a turn took too long and was undone: the worker did not finish a request or event within requestTimeoutMs of its class'
       this.#deps.log.warn({ worker: this.name, limitMs }, what)
+      for (const turn of overdue) turn.hasTimedOut = true
       this.abort(overdue, turnTimeout(`a turn of ${this.name} took over ${limit}`))
     }
     this.commits.expire(beforeMs - limitMs)

@@ -14,6 +14,8 @@ const TRIES_MAX = 5
 const RETRY_MS = 100
 /** Moves at a time when bad code is undone. Each may have to wait for a hung turn. */
 const URGENT_CONCURRENCY = 64
+/** On the way back, so many of those moves may wait for a long turn. The other workers must not wait with them. */
+const WAITING_MAX = 56
 /** As often as hosts report their long turns. */
 const RECOUNT_MS = 500
 /** Failures of `start` that the new code may have caused. */
@@ -71,6 +73,8 @@ interface MovesTerms {
 export class DeployMoves {
   readonly #deps: DeployMovesDeps
   readonly #init: DeployMovesInit
+  /** The workers that are being moved. */
+  readonly #moving = new Set<OpenEntry>()
 
   constructor(deps: DeployMovesDeps, init: DeployMovesInit) {
     this.#deps = deps
@@ -159,6 +163,7 @@ export class DeployMoves {
       const name = formatWorkerId(id)
       busy.add(name)
       await wait?.untilFree(id, stepAside)
+      while (this.#lacksPlace(worker)) await stepAside(sleep(clock, RECOUNT_MS))
       if (stop.why !== undefined) return
       const stays = await this.#move(worker, host, async () => {
         if (await mover.closeUndeclared(id)) return
@@ -189,6 +194,7 @@ export class DeployMoves {
       async (worker, stepAside) => {
         const { id } = worker
         await wait?.untilFree(id, stepAside)
+        while (this.#lacksPlace(worker)) await stepAside(sleep(this.#deps.world.clock, RECOUNT_MS))
         if (isOver()) return
         const why = await this.#move(worker, host, async () => {
           if (!(await mover.closeUndeclared(id)))
@@ -216,6 +222,11 @@ export class DeployMoves {
    */
   #concurrencyOf(workers: readonly OpenEntry[]): number {
     return Math.min(URGENT_CONCURRENCY, this.#init.concurrency() + workers.filter(hasToWait).length)
+  }
+
+  #lacksPlace(worker: OpenEntry): boolean {
+    if (this.#init.mayWait() || !hasToWait(worker)) return false
+    return Array.from(this.#moving).filter(hasToWait).length >= WAITING_MAX
   }
 
   async #loadApplication(worker: OpenEntry, host: HostProcess, stop: Stop): Promise<void> {
@@ -323,7 +334,16 @@ export class DeployMoves {
   }
 
   /** Has `move` bring the worker to `host`. If it stays where it is, resolves with the reason. */
-  async #move(
+  #move(
+    worker: OpenEntry,
+    host: HostProcess,
+    move: () => Promise<unknown>,
+  ): Promise<string | undefined> {
+    this.#moving.add(worker)
+    return this.#moveWithRetries(worker, host, move).finally(() => this.#moving.delete(worker))
+  }
+
+  async #moveWithRetries(
     { id, host: from }: OpenEntry,
     host: HostProcess,
     move: () => Promise<unknown>,

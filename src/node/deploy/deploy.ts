@@ -4,6 +4,7 @@ import { sleep } from '../../base/world.ts'
 import type { Release, TrialPool } from '../../gossip/types.ts'
 import type { Member } from '../../member/member.ts'
 import { DEPLOYING, type DeployReport } from '../../wire/rpc.ts'
+import type { ClassEvidence } from '../../wire/slow-turns.ts'
 import type { HostProcess } from '../processes/host-process.ts'
 import type { PoolProcess } from '../processes/pool-process.ts'
 import { Stop } from './deploy-moves.ts'
@@ -33,6 +34,7 @@ interface DeployOptions {
   readonly holdsWorkers?: boolean
   /** See `Hurry`. */
   readonly isUrgent?: boolean
+  readonly isForced?: boolean
   /** No move waits for a response. */
   readonly skipsWait?: boolean
 }
@@ -158,7 +160,17 @@ export class Deploy {
     this.#cancelHeld(CANCELLED)
   }
 
-  /** Ends the running deploy within seconds, in one way or the other, because an urgent deploy will follow. */
+  /** See `Rollout.isForced`. */
+  force(): void {
+    if (this.#rollout) this.#rollout.isForced = true
+  }
+
+  /** What the last rollback or undo has found, for the other nodes. */
+  get evidence(): readonly ClassEvidence[] {
+    return this.#deps.slowTurns.told(this.#deps.world.clock.nowMs())
+  }
+
+  /** Ends the running deploy soon, in one way or the other, because an urgent deploy will follow. */
   giveWay(): void {
     this.cancel()
     this.#endHold?.()
@@ -204,7 +216,14 @@ export class Deploy {
 
   async #run(
     rollout: Rollout,
-    { ownStatesOnly = false, holdsTasks, holdsWorkers, isUrgent, skipsWait }: DeployOptions,
+    {
+      ownStatesOnly = false,
+      holdsTasks,
+      holdsWorkers,
+      isUrgent,
+      isForced,
+      skipsWait,
+    }: DeployOptions,
     firstAnswer: Answer,
   ): Promise<void> {
     const { hosts, pools, world, log } = this.#deps
@@ -218,6 +237,7 @@ export class Deploy {
     let moved = 0
     let started: { host: HostProcess; pool: PoolProcess } | undefined
     if (isUrgent) rollout.hurry()
+    if (isForced) rollout.isForced = true
     try {
       started = await rollout.start(ownStatesOnly)
       const { host, pool } = started

@@ -68,6 +68,8 @@ export class Rollout {
   #direction: 'forward' | 'back' | undefined
   /** The deploy waits only briefly for the code that its workers leave. */
   isUrgent = false
+  /** An urgent deploy or an undo also aborts the turns of classes that do not hang. */
+  isForced = false
   readonly #hurry: Hurry
   readonly #hurried = Promise.withResolvers<void>()
   /** The configuration whose code is deployed. Known from `start` on. */
@@ -88,9 +90,13 @@ export class Rollout {
       isHurried: (host) => this.isUrgent && this.#isLeft(host) && !deps.hasStoreTrouble(),
     })
     this.generation = deps.newerCode.beginDeploy(least)
+    deps.slowTurns.begins(this.generation)
     this.#hurry = new Hurry(deps, {
       isLeft: (host) => this.#isLeft(host),
       isUrgent: () => this.isUrgent,
+      isForced: () => this.isForced,
+      node: init.node,
+      classes: () => init.config().classes.keys(),
     })
   }
 
@@ -129,7 +135,7 @@ export class Rollout {
     this.#deps.newerCode.endDeploy()
   }
 
-  #isLeft({ generation, isSilent }: HostProcess): boolean {
+  #isLeft({ generation, isSilent }: Pick<HostProcess, 'generation' | 'isSilent'>): boolean {
     if (this.#direction === 'forward') return generation < this.generation
     // The way back waits for the moves that have begun, also for those out of a blocked host.
     return this.#direction === 'back' && (generation === this.generation || isSilent)
@@ -166,6 +172,7 @@ export class Rollout {
 
   /** The workers return to the old code. */
   turnBack(): void {
+    if (this.#direction !== 'back') this.#hurry.undo(this.generation)
     this.#direction = 'back'
   }
 

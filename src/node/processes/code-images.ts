@@ -4,6 +4,7 @@ import type { Logger } from '../../base/log.ts'
 import type { World } from '../../base/world.ts'
 import type { Project } from '../../config/project.ts'
 import { CodeImage, storeBundle } from '../../host/authors/code-image.ts'
+import type { SlowTurns } from '../../wire/slow-turns.ts'
 import type { Tally } from '../../wire/trial.ts'
 import { GenerationReleases } from './generation-releases.ts'
 
@@ -18,6 +19,7 @@ export interface StartDeps {
   readonly onCut?: (count: number, why: string) => void
   /** Gets what the processes of a generation have counted. */
   readonly onTurns?: (generation: number, tallies: readonly Tally[]) => void
+  readonly onSlowTurns?: (generation: number, reports: readonly SlowTurns[]) => void
 }
 
 export const FIRST_GENERATION = 1

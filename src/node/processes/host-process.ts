@@ -16,6 +16,7 @@ import { HEAP_USABLE, type MemoryUse } from '../../placement/memory-limits.ts'
 import type { StoreTrouble } from '../../store/store.ts'
 import type { OwnerAddress } from '../../wire/headers.ts'
 import type { PrintedLine } from '../../wire/printed.ts'
+import type { SlowTurns } from '../../wire/slow-turns.ts'
 import type { ApplicationLoad } from '../../worker/application.ts'
 import { ServerProcess } from './child.ts'
 import type { StartDeps } from './code-images.ts'
@@ -150,6 +151,8 @@ export class HostProcess extends ServerProcess<HostMethods> {
   hasApplication = false
   /** A move waits for that application to load here. */
   isLoadingApplication = false
+  /** As of its last report. */
+  slowTurns: readonly SlowTurns[] = []
   /** The process crashed because of the code in it, or had to be killed because of it. */
   crashed = false
   /** It was killed because a turn blocked it beyond every time limit. */
@@ -225,13 +228,15 @@ export class HostProcess extends ServerProcess<HostMethods> {
         this.workers.gone(id)
         events.gone(this, id, owner, why)
       },
-      stats: ({ stats, samples, unloaded }) => {
+      stats: ({ stats, samples, slowTurns = [], unloaded }) => {
         if (stats.collections !== this.stats.collections) this.#departedBytes = 0
         this.stats = stats
         this.sentSince = 0
         this.loopMean.add(stats.loop, deps.world.clock.nowMs())
         this.unloaded = unloaded
         this.workers.update(stats.changed)
+        this.slowTurns = slowTurns
+        deps.onSlowTurns?.(init.generation, slowTurns)
         if (samples) events.sampled?.(this, samples)
       },
       'store-trouble': ({ trouble }) => events.storeTrouble(trouble),

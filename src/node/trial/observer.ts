@@ -66,11 +66,11 @@ export class Observer {
     }
   }
 
-  /** Keeps the processes counting. `isUndoing`: a move out of a new host waits for no hung turn. */
+  /** Keeps the processes counting. `isUndoing`: `Hurry` decides which turns are given up. */
   round(watched: readonly string[], isUndoing: boolean): void {
     const { hosts, pools } = this.#deps
     for (const host of hosts.serving) {
-      const givesUp = this.sideOf(host) !== 'new' ? 'none' : isUndoing ? 'hung' : 'lost'
+      const givesUp = this.sideOf(host) === 'new' && !isUndoing
       host.tell('observe', { watched, givesUp })
     }
     pools.tellAll('observe')

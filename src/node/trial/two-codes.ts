@@ -11,6 +11,7 @@ import {
   type Stage,
 } from '../../wire/trial.ts'
 import { Stop } from '../deploy/deploy-moves.ts'
+import { STUCK_MS } from '../deploy/hanging.ts'
 import type { Rollout, RolloutDeps } from '../deploy/rollout.ts'
 import type { HostProcess } from '../processes/host-process.ts'
 import type { OpenEntry } from '../processes/open-workers.ts'
@@ -21,10 +22,11 @@ import type { Observer } from './observer.ts'
 
 /** Most workers of a class that return to the old code for a comparison, besides the suspects. */
 const COMPARED_MAX = 50
-/** Nothing can move out of a new host that has been blocked for this long. */
-const BLOCKED_MS = 5_000
 
-export type TwoCodesDeps = Pick<RolloutDeps, 'hosts' | 'pools' | 'open' | 'mover' | 'releases'>
+export type TwoCodesDeps = Pick<
+  RolloutDeps,
+  'hosts' | 'pools' | 'open' | 'mover' | 'releases' | 'slowTurns'
+>
 
 interface TwoCodesInit {
   readonly id: string
@@ -175,8 +177,10 @@ export class TwoCodes {
   /** Ends new hosts that are blocked. Their workers open with the old code. */
   endBlockedHosts(): void {
     for (const host of this.#deps.hosts.serving) {
-      if (host.generation === this.#init.rollout.generation && host.silentMs >= BLOCKED_MS)
-        host.cutOffAtOnce('the code on trial has blocked their host process')
+      const isNew = host.generation === this.#init.rollout.generation && !host.retiring
+      if (!isNew || host.silentMs < STUCK_MS) continue
+      this.#deps.slowTurns.onHostEnded()
+      host.cutOffAtOnce('the code on trial has blocked their host process')
     }
   }
 

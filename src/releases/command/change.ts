@@ -181,6 +181,9 @@ export class Change {
   /** A deploy or trial that runs on a node would keep this change waiting. */
   async #makeWay(): Promise<void> {
     const nodes = this.#cluster.members.filter(({ role }) => role === 'node')
+    // A node may not answer, and one of 0.8.0 lacks the call.
+    if (this.#cluster.isForced)
+      for (const node of nodes) this.#tools.nodeAdmin.force(node).catch(() => undefined)
     await Promise.allSettled(nodes.map(({ client }) => client.call('giveway', this.#push)))
   }
 
@@ -300,7 +303,17 @@ export class Change {
     if (this.#isUrgent) {
       // The newer pages and routes go before the code that they may need.
       const onLoaded = () => stage(goesBack ? this.#running('front') : [])
-      return switchCode({ cluster, nodes, admin, goesBack, isUrgent: true, signal, onLoaded })
+      const { isForced } = cluster
+      return switchCode({
+        cluster,
+        nodes,
+        admin,
+        goesBack,
+        isUrgent: true,
+        isForced,
+        signal,
+        onLoaded,
+      })
     }
     const ms = this.#running('node', ({ hasModules }) => hasModules).length > 0 ? trialMs : 0
     if (ms === 0 && this.#findings.get(nodes[0]!)!.rollout === 'parallel')

@@ -11,6 +11,7 @@ export interface DeployOrder {
   readonly holdsWorkers?: true
   readonly holdsTasks?: true
   readonly isUrgent?: boolean
+  readonly isForced?: boolean
   readonly ownStatesOnly?: boolean
 }
 
@@ -19,6 +20,8 @@ export interface NodeAdmin {
   readonly nextGeneration: (node: Reached) => Promise<number>
   readonly deploy: (node: Reached, order: DeployOrder) => Promise<DeployReport>
   readonly deployTasks: (node: Reached) => Promise<unknown>
+  /** A rollback or an undo that runs on the node waits for no slow turn any more. */
+  readonly force: (node: Reached) => Promise<unknown>
   /** Tells the user that the node has the code. */
   readonly onDeployed: (report: DeployReport) => void
 }
@@ -31,6 +34,8 @@ export interface CodeSwitch {
   readonly goesBack: boolean
   /** No node waits for the code that it runs. */
   readonly isUrgent: boolean
+  /** An urgent switch also aborts the turns of classes that do not hang. */
+  readonly isForced?: boolean
   /** Called when all nodes have loaded the code and found that it reads the stored states, and before it serves. */
   readonly onLoaded?: () => Promise<void>
   readonly signal?: AbortSignal
@@ -61,7 +66,12 @@ export async function switchCode(plan: CodeSwitch): Promise<void> {
   signal?.throwIfAborted()
   // Each node raises the number as far as it must.
   const generation = await admin.nextGeneration(nodes[0]!).catch(() => 0)
-  const order = { generation, holdsWorkers: true, isUrgent } as const
+  const order = {
+    generation,
+    holdsWorkers: true,
+    isUrgent,
+    ...(plan.isForced && { isForced: true }),
+  } as const
   const loaded = await step(nodes, (node) =>
     deploy(node, {
       ...order,

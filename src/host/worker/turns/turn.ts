@@ -80,6 +80,8 @@ export class Turn {
   seq = 0
   /** The turn was aborted. Its code may still be running but has no effect. */
   isAborted = false
+  /** It has reached `requestTimeoutMs`. */
+  hasTimedOut = false
   /** An application goes on with the event, although its worker may leave. Its result needs no commit. */
   isDetached = false
   /** Set for the few turns by which the node is compared with its peers. */
