@@ -94,8 +94,12 @@ export interface Tally extends TurnTotals {
   readonly kind: EventKind
   /** `formatWorkerId`. Absent: the turns of a task, or of all workers that did not fit into the report. */
   readonly worker?: string
-  /** The first error, with its stack. */
+  /** The first error, with its stack. A fault goes before a refusal. */
   error?: string
+  /** The failed calls whose method seems to have thrown by design. Nodes of 0.8.0 omit this field and the next. */
+  refusals?: number
+  /** Counted where the callers run: the errors of these calls that have not made their caller fail. */
+  handled?: number
 }
 
 /** In their order. A trial ends with `undone` or with `accepted`. */

@@ -92,3 +92,15 @@ t.test('requests that the trial sees late are compared with the old code', async
   const { moved, reason } = judge(() => ({ tallies: { old: [], new: [turns(5)] } }))
   t.same({ moved, reason }, { moved: true, reason: 'accepted' })
 })
+
+t.test('errors by design convict only if too few of their callers handle them', async (t) => {
+  const withHandled = (handled: number) => () => ({
+    tallies: {
+      old: [{ ...noTurns(), name: 'room', kind: 'call', handled } as const],
+      new: [{ ...turns(5, 'call'), refusals: 5 }],
+    },
+  })
+  t.same(judge(withHandled(5)), { reason: 'accepted', moved: false })
+  t.match(judge(withHandled(2)).reason, 'calls of room have failed')
+  t.match(judge(withHandled(0)).reason, 'calls of room have failed')
+})

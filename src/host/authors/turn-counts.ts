@@ -11,6 +11,7 @@ import {
   type Tally,
 } from '../../wire/trial.ts'
 import { messageOf } from './author-errors.ts'
+import { refusalIn, takeFailedCalls } from './refusals.ts'
 
 /** Workers with tallies of their own in one report. The turns of the others are counted together. */
 const WORKERS_MAX = 300
@@ -38,7 +39,7 @@ export interface CountedTurn {
   /** Undefined: the turn has not failed. */
   readonly error?: AriesError | undefined
   readonly status?: number | undefined
-  /** Stands for the turn, so that the end of an overdue turn is known as such. */
+  /** Stands for the turn, so that the end of an overdue turn is known as such, and so are its failed calls. */
   readonly work?: object
   /**
    * `overdue`: the turn still runs. `body`: the turn has been counted, and its response has broken off since.
@@ -59,6 +60,8 @@ export class TurnCounts {
   watched: ReadonlySet<string> = new Set()
   #tallies = new Map<string, Tally>()
   readonly #overdue = new WeakSet<object>()
+  /** The classes of which a call has succeeded. */
+  readonly #answering = new Set<string>()
 
   add({ name, kind, worker, ms, error, status = 0, work, phase }: CountedTurn): void {
     if (error && NOT_OF_CODE.has(error.code)) {
@@ -78,7 +81,15 @@ export class TurnCounts {
       if (work) this.#overdue.add(work)
     } else if (work && this.#overdue.delete(work))
       tally.overdueEnded = (tally.overdueEnded ?? 0) + 1
+    const hasEnded = phase === undefined
+    const isRefusal =
+      kind === 'call' && hasEnded && error !== undefined && this.#isRefusal(name, error)
+    if (kind === 'call' && hasEnded && !error) this.#answering.add(name)
+    // A call that passes a refusal on is judged by its own caller.
+    if (work && hasEnded) this.#countHandled(work, error ? isRefusal : status < 500)
     if (error) {
+      if (isRefusal) tally.refusals = (tally.refusals ?? 0) + 1
+      else if (tally.failed === tally.refusals) delete tally.error
       tally.failed++
       if (error.code.endsWith('_TIMEOUT')) tally.timeouts++
       tally.error ??= describe(error)
@@ -93,6 +104,21 @@ export class TurnCounts {
     const tallies = [...this.#tallies.values()]
     this.#tallies.clear()
     return tallies
+  }
+
+  /** A message alone does not tell a refusal from a fault, but a class whose calls all throw is broken. */
+  #isRefusal(name: string, error: AriesError): boolean {
+    const refusal = refusalIn(error)
+    return refusal === 'marked' || (refusal === 'plain' && this.#answering.has(name))
+  }
+
+  #countHandled(work: object, hasHandled: boolean): void {
+    const failedCalls = takeFailedCalls(work)
+    if (!failedCalls || !hasHandled) return
+    for (const [name, count] of failedCalls) {
+      const tally = this.#tallyOf(name, 'call', undefined)
+      tally.handled = (tally.handled ?? 0) + count
+    }
   }
 
   #tallyOf(name: string, kind: EventKind, worker: string | undefined): Tally {

@@ -27,6 +27,7 @@ import {
   type ListKeys,
   type OutgoingCall,
 } from '../../worker/workers.ts'
+import { noteFailedCall } from '../authors/refusals.ts'
 import { readUpTo } from '../http/read-up-to.ts'
 import type { OpenWorker } from '../worker/open-worker.ts'
 import { type IncomingRequest, Reply, RequestMail } from '../worker/request-mail.ts'
@@ -222,6 +223,7 @@ export class HostCalls {
       from.meter.exchanged({ with: formatWorkerId(call.id), node }, bytes)
       return answer
     } catch (thrown) {
+      if (turn && !turn.isOver) noteFailedCall(turn.mail, call, thrown)
       throw toCallError(thrown, formatWorkerId(call.id))
     } finally {
       whenOver(call, answer, () => this.#count(from.name, -1))

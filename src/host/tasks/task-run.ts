@@ -15,6 +15,7 @@ import { abortRequest, ReceivedRequest } from '../../worker/request.ts'
 import { SURVIVES_ERRORS, type Task, type TaskContext } from '../../worker/task.ts'
 import { forRequest, type ListKeys, type MakeCall, workersBy } from '../../worker/workers.ts'
 import { kindOf, messageOf } from '../authors/author-errors.ts'
+import { noteFailedCall } from '../authors/refusals.ts'
 import { type CountedTurn, isAbort, OVERDUE_MS } from '../authors/turn-counts.ts'
 import { type ServerExchange, sendError, sendLean, sendResponse } from '../http/server-exchange.ts'
 import type { TaskBody } from './task-body.ts'
@@ -347,7 +348,13 @@ export class TaskRuns {
       const run = this.current
       if (run !== undefined) run.called = made.id
       const sent = { ...made, firstClient: run?.firstClient }
-      return calls.call(made.key === undefined ? sent : forRequest(sent, run?.keyed), signal)
+      const answer = calls.call(
+        made.key === undefined ? sent : forRequest(sent, run?.keyed),
+        signal,
+      )
+      if (run && init.isObserved())
+        answer.catch((thrown: unknown) => noteFailedCall(run, made, thrown))
+      return answer
     }
     this.#bodyBytesMax = limits.bodyBytesMax
     this.#place = {

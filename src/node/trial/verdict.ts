@@ -11,6 +11,7 @@ import {
   type Tally,
 } from '../../wire/trial.ts'
 import { Group } from './group.ts'
+import { HandledErrors } from './handled-errors.ts'
 import { failuresOf, unservedOf } from './measures.ts'
 import { isSuspect, missingWorkersOf, placementsOf } from './placements.ts'
 import { comparisonsOf, findingOf, relapseOf, textOf, unseenOf } from './report.ts'
@@ -66,6 +67,7 @@ export interface Circumstances {
 
 export class Verdict {
   readonly #groups = new Map<string, Group>()
+  readonly #handled = new HandledErrors()
   readonly #memory = new Map<string, MemoryCurve>()
   readonly #crashes = new Map<string, NodeReport['crashes']>()
   /** Turns per millisecond: the recent mean, and the sums of the time before all workers had the new code. */
@@ -89,10 +91,19 @@ export class Verdict {
       applications = [],
     } = circumstances
     if (this.#isSurge(reports, isFirstShare, nowMs) || isChanging) this.#warmMs = nowMs + WARM_UP_MS
+    this.#handled.add(
+      reports.flatMap(({ tallies }) => [...tallies.old, ...tallies.new]),
+      nowMs,
+    )
     for (const side of ['old', 'new'] as const) {
       for (const { node, tallies } of reports)
         for (const tally of tallies[side])
-          this.#add(tally, node, added.includes(tally.name) ? 'new' : side, nowMs)
+          this.#add(
+            this.#handled.excuse(tally),
+            node,
+            added.includes(tally.name) ? 'new' : side,
+            nowMs,
+          )
     }
     const groups = this.#all
     // Work that the new code has not met yet may be repaired. A migration cannot wait to find that out.
@@ -146,7 +157,9 @@ export class Verdict {
 
   /** Counts turns after an undo. Returns a finding if the old code fails more often than it did. */
   relapse(reports: readonly NodeReport[]): Finding | undefined {
-    for (const tally of reports.flatMap(({ tallies }) => tallies.old)) {
+    for (const tally of reports
+      .flatMap(({ tallies }) => tallies.old)
+      .map((each) => this.#handled.excuse(each))) {
       const after = this.#groupOf(tally)?.after
       if (!after) continue
       addTurns(after, tally)
