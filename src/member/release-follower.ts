@@ -25,10 +25,14 @@ export interface Migrations {
   readonly isBehind: boolean
   /** A push has staged its release here. The member ends that stage when the command is silent. */
   readonly isPushing: boolean
+  /** The staged release is accepted. */
+  readonly isFinal: boolean
+  /** The command accepts the staged release when a front has tried its configuration. Until then, its code can be undone. */
+  readonly awaitsFronts: boolean
   /** Records that the release may migrate states to these versions. `hasStarted`: see `withMigrations`. */
   add(release: string, versions: readonly ClassAtVersion[], hasStarted: boolean): Promise<void>
-  /** Accepts the release, which is about to migrate all other states. False: no push has staged the release. */
-  complete(release: string): Promise<boolean>
+  /** Accepts the release, which is about to migrate all other states. Does nothing unless a push has staged the release. */
+  complete(release: string): Promise<void>
   /** The configuration of one of `releases`. */
   load(release: string): Promise<Config>
 }

@@ -183,6 +183,8 @@ export interface TrialInfo {
   readonly isFinal?: boolean
   /** Why the new code would have been undone after that. */
   readonly lateFinding?: Finding
+  /** The code of a push has passed, and has migrated states. The old processes stay until a front has tried the configuration. */
+  readonly awaitsFronts?: boolean
   /** What the new code has hardly met. */
   readonly unseen: readonly string[]
   /** Workers that stay with the new code after an undo. */
@@ -223,6 +225,8 @@ export interface NodeReport {
   readonly failure?: string
   /** See `TrialInfo`. */
   readonly isFinal?: boolean
+  /** The push has a configuration that no front has tried yet. */
+  readonly awaitsFronts?: boolean
   readonly hasStoreTrouble: boolean
   /** Its other moves are done, and the remaining moves wait for running responses. */
   readonly isWaiting?: boolean

@@ -94,6 +94,16 @@ t.test('a final trial that is cancelled still waits for the workers of all nodes
   t.ok(endMs > 40_000 && endMs < 45_000, `after ${endMs} ms`)
 })
 
+t.test(
+  'code that migrates states is accepted only when the fronts have had their trial',
+  async (t) => {
+    const endMsWith = (oneWay: string[]): number =>
+      run(({ nowMs }) => ({ awaitsFronts: nowMs < 200_000, release: { ...RELEASE, oneWay } })).endMs
+    t.ok(endMsWith(['room']) > 200_000)
+    t.ok(endMsWith([]) < 66_000, 'other code can be taken back later')
+  },
+)
+
 t.test('different code on the disks ends the trial before it serves', async (t) => {
   const info = run(({ node, stage }) => {
     t.not(stage, 'share')

@@ -5,15 +5,13 @@ import { AriesError, toAriesError } from '../../base/errors.ts'
 import { serviceUserOf, useServiceConfig } from '../../config/service.ts'
 import { AdminClient } from '../admin/client.ts'
 import { localKeys, localOrMemberKeys } from '../admin/cluster-keys.ts'
-import { watchResponses } from '../admin/running-work.ts'
 import { releasesCode } from '../members/releases.ts'
 import { confirm } from '../terminal/confirm.ts'
 import { type ConfigOptions, configFileOf, type ReadOptions } from '../terminal/options.ts'
 import { EXIT, ignoreClosedOutput, print, printJson, remark } from '../terminal/output.ts'
 import { onStopSignals } from '../terminal/signals.ts'
 import { buildCommandOf, runBuildCommand } from './build-project.ts'
-import { deployOn, nextGeneration, reportText, rollOut } from './deploy.ts'
-import { trialOfPush } from './trial.ts'
+import { deployTools, type Tools } from './push-deploys.ts'
 
 interface Options extends ReadOptions, ConfigOptions {
   readonly yes?: boolean
@@ -26,7 +24,6 @@ interface Options extends ReadOptions, ConfigOptions {
 type Commands = Awaited<ReturnType<typeof commands>>
 type Output = Awaited<ReturnType<Commands['history']>>
 type Access = Parameters<Commands['rollback']>[1]
-type Tools = Parameters<Commands['rollback']>[2]
 
 /** Nodes are busy while they deploy, and a connection that comes late would undo the push. */
 const CONNECT_TIMEOUT_MS = 15_000
@@ -99,55 +96,12 @@ async function change(
       clients.set(admin, new AdminClient(admin, async () => terms, undefined, CONNECT_TIMEOUT_MS))
     return clients.get(admin)!
   }
-  let watching: ReturnType<typeof watchResponses> | undefined
-  const watch = (client: AdminClient): Promise<unknown> => (watching ??= watchResponses(client))
-  /** A node may be waiting for responses, which takes minutes. Ctrl-C ends that wait. */
-  const endingWaits = <T>(client: AdminClient, work: () => Promise<T>): Promise<T> => {
-    const endWait = (): void => void client.call('canceltrial').catch(() => undefined)
-    signal.addEventListener('abort', endWait)
-    return work().finally(() => signal.removeEventListener('abort', endWait))
-  }
-  const deploy: Tools['deploy'] = async (admin, nodes, durationMs) => {
-    const client = clientAt(admin)
-    await watch(client)
-    if (durationMs > 0)
-      return trialOfPush(client, { nodes, durationMs, generation: nextGeneration }, signal, say)
-    return endingWaits(client, async () => {
-      for await (const report of rollOut(client, nodes, { cancelSignal: signal })) {
-        if (report.failure !== null) return `${report.node}: ${report.failure}`
-        say(reportText(report, []))
-      }
-      return undefined
-    })
-  }
-  const nodeAdmin: Tools['nodeAdmin'] = {
-    nextGeneration: async ({ address }) => {
-      const client = clientAt(address)
-      const [generation] = await Promise.all([nextGeneration(client), watch(client)])
-      return generation
-    },
-    deploy: ({ id, address }, order) => {
-      const client = clientAt(address)
-      if (order.isUrgent) return client.call('deploy', { id, ...order })
-      return endingWaits(client, () => deployOn(client, { id, ...order }))
-    },
-    deployTasks: ({ id, address }) => clientAt(address).call('deploytasks', { id }),
-    force: async ({ id, address }) => {
-      const client = clientAt(address)
-      await watch(client)
-      return client.call('forcedeploy', { id })
-    },
-    onDeployed: (report) => say(reportText(report, [])),
-  }
+  const { remarkOnResponses, ...tools } = deployTools(clientAt, signal, say)
   try {
     const ask = (question: string): Promise<boolean> => confirm(harmless(question), options.yes)
-    const output = await run(access, {
-      remark: say,
-      confirm: ask,
-      deploy,
-      nodeAdmin,
-      signal,
-    }).finally(() => watching?.then((remarkOnResponses) => remarkOnResponses()))
+    const output = await run(access, { remark: say, confirm: ask, signal, ...tools }).finally(
+      remarkOnResponses,
+    )
     return show(output, options)
   } catch (error) {
     // After a takeover, an open question or the watch of a trial would keep the process alive.

@@ -37,6 +37,14 @@ interface TrialPlan {
   readonly generation: (client: AdminClient) => Promise<number>
 }
 
+interface PushWatch {
+  /** Cancels the trial. */
+  readonly signal: AbortSignal
+  readonly say: (text: string) => void
+  /** Called again and again while `TrialInfo.awaitsFronts` holds. */
+  readonly onAwaitsFronts: () => void
+}
+
 /** Resolves with the exit code: 1 unless the new code is accepted. */
 export async function deployOnTrial(options: ReadOptions, plan: TrialPlan): Promise<number> {
   ignoreClosedOutput()
@@ -72,11 +80,10 @@ export async function deployOnTrial(options: ReadOptions, plan: TrialPlan): Prom
 export async function trialOfPush(
   client: AdminClient,
   plan: TrialPlan,
-  signal: AbortSignal,
-  say: (text: string) => void,
+  { signal, say, onAwaitsFronts }: PushWatch,
 ): Promise<string | undefined> {
   const { id } = await start(client, plan, () => signal.aborted)
-  const info = await follow(client, id, () => signal.aborted, say)
+  const info = await follow(client, id, () => signal.aborted, { say, onAwaitsFronts })
   const { finding, lateFinding } = info
   if (lateFinding) return findingText(lateFinding)
   const nodes = info.nodes.filter((node) => !info.lostNodes.includes(node)).join(', ')
@@ -145,7 +152,7 @@ async function follow(
   client: AdminClient,
   id: string,
   isCancelled: () => boolean,
-  say = remark,
+  { say = remark, onAwaitsFronts }: Partial<PushWatch> = {},
 ): Promise<TrialInfo> {
   let heardMs = performance.now()
   let last = { state: '', atMs: 0 }
@@ -157,6 +164,7 @@ async function follow(
     if (info?.isOver) return info
     if (info) {
       heardMs = nowMs
+      if (info.awaitsFronts) onAwaitsFronts?.()
       const state = `${info.stage} ${info.waitsFor}`
       if (state !== last.state || nowMs - last.atMs >= PROGRESS_MS) {
         say(harmless(progressText(info)))

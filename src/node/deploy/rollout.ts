@@ -62,8 +62,6 @@ export class Rollout {
   oldFingerprint: number | undefined
   /** The classes whose workers cannot return to the old code. */
   readonly oneWay: ClassAtVersion[] = []
-  /** The ledger of pushes has accepted the code. */
-  isFinal = false
   /** Where workers move now: to the new code, or back. */
   #direction: 'forward' | 'back' | undefined
   /** The deploy waits only briefly for the code that its workers leave. */
@@ -98,6 +96,16 @@ export class Rollout {
       node: init.node,
       classes: () => init.config().classes.keys(),
     })
+  }
+
+  /** The ledger of pushes has accepted the code, which migrates states. */
+  get isFinal(): boolean {
+    return this.oneWay.length > 0 && this.#deps.migrations()?.isFinal === true
+  }
+
+  /** See `Migrations`. */
+  get awaitsFronts(): boolean {
+    return this.#deps.migrations()?.awaitsFronts === true
   }
 
   /** The classes and tasks that a pushed release adds. Old processes run them, too, but with the new modules. */
@@ -160,11 +168,11 @@ export class Rollout {
     this.#deps.newerCode.keep(oneWay, { generation, release }, hasStarted)
   }
 
-  /** Call it before the other workers get the new code. A push that migrates them can no longer be undone. */
+  /** Call it before the other workers get the new code. A push that migrates them is accepted now, unless it `awaitsFronts`. */
   async beforeAllWorkers(): Promise<void> {
     const { release } = this.#config!
-    if (this.oneWay.length > 0 && release !== undefined && !this.isFinal)
-      this.isFinal = (await this.#deps.migrations()?.complete(release)) === true
+    if (this.oneWay.length > 0 && release !== undefined && !this.isFinal && !this.awaitsFronts)
+      await this.#deps.migrations()?.complete(release)
     this.#hurry.renew()
     // Each worker in quarantine would wait for the start of a process.
     if (this.isUrgent) this.#deps.hosts.quarantine.clear()

@@ -49,7 +49,7 @@ export class Course {
     this.#lastMs = nowMs
     this.#runningMs += elapsedMs
     for (const report of reports) this.#reports.set(report.node, report)
-    const { waitsFor: _, ...info } = this.#info
+    const { waitsFor: _, awaitsFronts: _awaits, ...info } = this.#info
     const isFinal = reports.some((report) => report.isFinal)
     this.#info = { ...info, lostNodes, ...(isFinal && { isFinal }) }
     this.#followOthers()
@@ -159,7 +159,12 @@ export class Course {
     )
     if (!mayGoOn || doubt || this.#stageMs < dueMs || this.#runningMs < watchMs) return
     this.#hasServed = true
-    this.#enter(plan[index + 1]?.[0] ?? 'accepted')
+    const next = plan[index + 1]?.[0] ?? 'accepted'
+    // Once a node has accepted code that has migrated states, no deploy can bring its old tasks and classes back.
+    const awaitsFronts = oneWay.length > 0 && this.#present.some((report) => report?.awaitsFronts)
+    if (next === 'accepted' && awaitsFronts)
+      this.#info = { ...this.#info, awaitsFronts, waitsFor: 'the trial of the configuration' }
+    else this.#enter(next)
   }
 
   /** What ends the trial without a look at the traffic. */

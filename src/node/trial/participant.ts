@@ -148,6 +148,7 @@ export class Participant {
       ...(failure !== undefined && { failure }),
       ...(this.#isWaiting && { isWaiting: true }),
       ...(this.codes?.isFinal && { isFinal: true }),
+      ...(this.codes?.awaitsFronts && { awaitsFronts: true }),
       hasStoreTrouble: this.#init.hasStoreTrouble(),
       ...(this.#release && { release: this.#release }),
       ...this.#observer?.take(),
@@ -213,7 +214,7 @@ export class Participant {
     const { info, isChecked } = this.#order
     const { stage } = info
     const isFirst = info.nodes.find((node) => !info.lostNodes.includes(node)) === this.#init.node
-    const isDone = this.#reached === stage && codes.isComplete
+    const isDone = this.#reached === stage && codes.isComplete && !codes.hasLatecomer
     const hasStopped = this.#failure !== undefined || (this.#isCancelled && !info.isFinal)
     if (isDone || hasStopped || !(isFirst || isChecked)) return
     this.#reached = undefined

@@ -69,9 +69,19 @@ export class TwoCodes {
     return this.#init.rollout.isFinal
   }
 
+  /** See `Rollout`. */
+  get awaitsFronts(): boolean {
+    return this.#init.rollout.awaitsFronts
+  }
+
   /** Whether the new processes run. */
   get isComplete(): boolean {
     return this.#host?.isUsable === true && this.#pool?.isUsable === true
+  }
+
+  /** A worker was opening with the old code when the others left that code. New tasks may need its new methods. */
+  get hasLatecomer(): boolean {
+    return isAtLeast(this.#stage, 'workers') && this.#left.length > 0
   }
 
   get trialPool(): TrialPool | undefined {
@@ -141,12 +151,13 @@ export class TwoCodes {
     if (stage === 'share') return this.#moveFirstShare(first, wait)
     if (hosts.current?.generation !== rollout.generation) hosts.promote(this.#host)
     await releases.finish()
-    await this.#moveAll(
-      rollout.moves
-        .old(rollout.generation)
-        .filter(({ id }) => !this.#sentBack.has(formatWorkerId(id))),
-      wait,
-    )
+    await this.#moveAll(this.#left, wait)
+  }
+
+  /** The workers with the old code that no probe has sent there. */
+  get #left(): OpenEntry[] {
+    const { moves, generation } = this.#init.rollout
+    return moves.old(generation).filter(({ id }) => !this.#sentBack.has(formatWorkerId(id)))
   }
 
   /** Begins the moves that the probes ask for. */

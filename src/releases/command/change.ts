@@ -5,7 +5,7 @@ import { buffer } from 'node:stream/consumers'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { bytes, count } from '../../admin/text.ts'
 import { AriesError, toAriesError } from '../../base/errors.ts'
-import { accepted, ended, endedAt, type Terms } from '../shared/ledger.ts'
+import { accepted, ended, endedAt, madeFinal, type Terms } from '../shared/ledger.ts'
 import {
   bytesOf,
   changesOf,
@@ -36,6 +36,14 @@ const TRIAL_MS_DEFAULT = 30_000
 const SETTLE_MS_MAX = 180_000
 const POLL_MS = 100
 
+interface CodeTrial {
+  readonly durationMs: number
+  /** Cancels the trial. */
+  readonly signal: AbortSignal
+  /** The code has passed and has migrated states. The nodes wait until the release is accepted, or the trial is cancelled. */
+  readonly onAwaitsFronts: () => void
+}
+
 /** What the command line lends to a change. */
 export interface Tools {
   readonly remark: (text: string) => void
@@ -45,7 +53,7 @@ export interface Tools {
   readonly deploy: (
     admin: string,
     nodes: readonly string[],
-    trialMs: number,
+    trial?: CodeTrial,
   ) => Promise<string | undefined>
   readonly nodeAdmin: NodeAdmin
   /** Aborted by Ctrl-C. */
@@ -96,6 +104,8 @@ export class Change {
   #hasDeployed = false
   /** The nodes on which the code has passed its trial. */
   #tried: readonly Reached[] = []
+  /** The time of the trial that the configuration has still to get. */
+  #frontTrialMs = 0
 
   constructor(cluster: Cluster, plan: Plan, tools: Tools) {
     this.#cluster = cluster
@@ -273,17 +283,25 @@ export class Change {
     const [first] = [...this.#running('front'), ...this.#running('node')]
     const trialMs =
       asked === 'configured' ? ((first && this.#findings.get(first)!.trialMs) ?? 0) : asked
-    await this.#tryCode(trialMs)
     const isChanged = ({ routes, settings }: Findings): boolean =>
       [settings, ...Object.values(routes)].some((list) => list.length > 0)
-    if (trialMs === 0 || this.#running('front', isChanged).length === 0) return
+    if (this.#running('front', isChanged).length > 0) this.#frontTrialMs = trialMs / 2
+    await this.#tryCode(trialMs)
+    await this.#tryFronts(this.#tools.signal)
+  }
+
+  async #tryFronts(signal: AbortSignal): Promise<void> {
+    const durationMs = this.#frontTrialMs
+    if (durationMs === 0) return
+    this.#frontTrialMs = 0
     this.#hasServed = true
     await tryOnFront({
-      ...this.#tools,
+      remark: this.#tools.remark,
+      signal,
       cluster: this.#cluster,
       fronts: this.#running('front'),
       release: this.#plan.release,
-      durationMs: trialMs / 2,
+      durationMs,
     })
   }
 
@@ -291,7 +309,8 @@ export class Change {
     const cluster = this.#cluster
     const { nodeAdmin: admin, signal, deploy } = this.#tools
     const stage = async (members: readonly Reached[]): Promise<void> => {
-      const input = { ...this.#push, terms: this.#terms }
+      const terms = { ...this.#terms, awaitsFronts: this.#frontTrialMs > 0 }
+      const input = { ...this.#push, terms }
       const ask = ({ client }: Reached) => client.call('stage', input, LONG_STEP_MS)
       await cluster.some(members, ask, { judges: true })
     }
@@ -318,19 +337,58 @@ export class Change {
     const ms = this.#running('node', ({ hasModules }) => hasModules).length > 0 ? trialMs : 0
     if (ms === 0 && this.#findings.get(nodes[0]!)!.rollout === 'parallel')
       return switchCode({ cluster, nodes, admin, goesBack, isUrgent: false, signal })
-    this.#hasServed ||= ms > 0
-    const ids = nodes.map(({ id }) => id)
-    const failure = await deploy(nodes[0]!.address, ids, ms)
+    if (ms > 0) return this.#putOnTrial(nodes, ms)
+    const failure = await deploy(nodes[0]!.address, idsOf(nodes))
     if (failure !== undefined) refuse(failure)
-    if (ms > 0) this.#tried = nodes
+  }
+
+  /** Code that migrates states cannot be taken back after its trial, so the configuration is then tried at the end of that trial. */
+  async #putOnTrial(nodes: readonly Reached[], durationMs: number): Promise<void> {
+    const cluster = this.#cluster
+    const over = new AbortController()
+    const signal = AbortSignal.any([this.#tools.signal, over.signal])
+    let frontFailure: unknown
+    let frontTrial: Promise<void> | undefined
+    const tryFronts = async (): Promise<void> => {
+      try {
+        await this.#tryFronts(signal)
+        signal.throwIfAborted()
+        await cluster.update((ledger) => madeFinal(ledger, this.#terms))
+      } catch (error) {
+        if (!signal.aborted) frontFailure = error
+        await this.#unstage(this.#running('front')).catch(() => undefined)
+        return over.abort()
+      }
+      // A node that is not told reads the store.
+      for (const { client } of nodes)
+        client.call('adopt', { ledger: cluster.ledger }).catch(() => undefined)
+    }
+    const onAwaitsFronts = (): void => {
+      frontTrial ??= tryFronts()
+    }
+    this.#hasServed = true
+    const failure = await this.#tools
+      .deploy(nodes[0]!.address, idsOf(nodes), { durationMs, signal, onAwaitsFronts })
+      .finally(() => {
+        over.abort()
+        return frontTrial
+      })
+    if (frontFailure !== undefined) throw frontFailure
+    if (failure !== undefined) refuse(failure)
+    this.#tried = nodes
+  }
+
+  async #unstage(members: readonly Reached[]): Promise<void> {
+    await this.#cluster.each(members, ({ client }) =>
+      client.call('unstage', this.#push, LONG_STEP_MS),
+    )
   }
 
   /** Undoes code that has passed its trial. By themselves, the nodes would not take their tasks back first. */
   async #takeCodeBack(): Promise<void> {
     const cluster = this.#cluster
     const nodes = this.#tried
-    for (const members of [this.#running('front'), nodes])
-      await cluster.each(members, ({ client }) => client.call('unstage', this.#push, LONG_STEP_MS))
+    for (const members of [this.#running('front'), nodes]) await this.#unstage(members)
     const admin = { ...this.#tools.nodeAdmin, onDeployed: () => undefined }
     await switchCode({ cluster, nodes, admin, goesBack: true, isUrgent: true })
   }
@@ -418,6 +476,10 @@ export class Change {
     }
     return why
   }
+}
+
+function idsOf(members: readonly Reached[]): string[] {
+  return members.map(({ id }) => id)
 }
 
 function* inBatches(entries: readonly Entry[]): Generator<Entry[]> {

@@ -123,7 +123,8 @@ export async function history({ admin, keys }: Access): Promise<Output> {
   }
 }
 
-async function change(
+/** Carries out a push or a rollback. */
+export async function change(
   { listsKept, ...command }: Command & ChangeOptions,
   access: Access,
   tools: Tools,

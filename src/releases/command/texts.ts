@@ -107,7 +107,7 @@ export function failureText(
   reasons: readonly string[],
 ): string {
   const isStopped = ledger.history.findLast((each) => each.release === release)?.hasMigrated
-  const lasting = `${migratedText(ledger)}; fix that code, keep its \`version\`, and push again`
+  const lasting = `${migratedText(ledger)}; fix the release, keep the \`version\` of its classes, and push again`
   const keeps = ledger.accepted ? `, and the cluster keeps ${ledger.accepted}` : ''
   return [
     `release ${release} is ${isStopped ? 'stopped' : outcome}${keeps}:`,

@@ -79,7 +79,7 @@ export async function answerStep(
   const input = inputSchema.safeParse(given).data ?? malformed()
   if (OF_THE_LEADER.includes(step)) follower.mustLead(input)
   if (step === 'offer' || step === 'fill')
-    endWithCommand(request, () => follower.isHeard(input.token))
+    endWithCommand(request, () => follower.commands.has(input.token))
   if (isStream) return STREAM_STEPS[step as StreamStep](follower, input.release, request)
   const run: (follower: Follower, input: Input) => unknown = JSON_STEPS[step as keyof Steps]
   return jsonAnswer(await run(follower, input))

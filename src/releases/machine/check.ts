@@ -48,7 +48,7 @@ export interface Check {
   readonly isRollback: boolean
 }
 
-interface Checked {
+export interface Checked {
   readonly findings: Findings
   readonly map: MapSource
   /** The member is a node that does not run the code of the accepted release. */
@@ -74,8 +74,7 @@ async function examine(check: Check): Promise<Checked> {
   const map = pushed ? nextMap(active, pushed) : active
   const warnings: string[] = []
   const loaded = await loadRelease(machine, folder, { release, map }, { warnings })
-  const running = serving?.code?.()
-  const config = await withRunningCode(loaded, folder, running)
+  const config = await withRunningCode(loaded, folder, serving?.code?.())
   const before = serving?.member.config
   await checkLasting(config, check)
   const storeFile = usesStore(config) ? sqliteFile(config.store) : undefined
@@ -85,11 +84,7 @@ async function examine(check: Check): Promise<Checked> {
   const isNew = (kind: 'classes' | 'tasks'): boolean =>
     [...config[kind].keys()].some((name) => !before?.[kind].has(name))
   const addsModules = isNew('classes') || isNew('tasks')
-  const isBehind =
-    running !== undefined &&
-    (check.local.accepted !== check.ledger.accepted || running.release !== before?.codeRelease)
-  // Only a deploy compares the versions of the stored states, which the accepted release may have raised.
-  const needsDeploy = role === 'node' && (config.codeRelease !== running?.release || isBehind)
+  const { isBehind, needsDeploy } = codeStanding(check, config)
   if (role === 'front') warnings.push(...(await checkFront(config, before)))
   else {
     if (needsDeploy || addsModules) warnings.push(...(await checkModules(config, check)))
@@ -118,6 +113,22 @@ async function examine(check: Check): Promise<Checked> {
     rollout: config.push.rollout,
   }
   return { findings, map, isBehind }
+}
+
+/** Whether a node needs a deploy to run the configuration. `isBehind`: see `Checked`. Pure. */
+export function codeStanding(
+  { role, local, ledger, serving }: Pick<Check, 'role' | 'local' | 'ledger' | 'serving'>,
+  { codeRelease }: Config,
+): { isBehind: boolean; needsDeploy: boolean } {
+  const running = serving?.code?.()
+  const isBehind =
+    running !== undefined &&
+    (local.accepted !== ledger.accepted || running.release !== serving!.member.config.codeRelease)
+  // Only a deploy compares the versions of the stored states, which the accepted release may have raised.
+  return {
+    isBehind,
+    needsDeploy: role === 'node' && (codeRelease !== running?.release || isBehind),
+  }
 }
 
 function nextMap(active: MapSource, pushed: MapSource): MapSource {

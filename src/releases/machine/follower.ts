@@ -7,7 +7,6 @@ import { adminAddressOf } from '../../admin/text.ts'
 import { AriesError, toAriesError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
 import { realWorld, sample } from '../../base/world.ts'
-import { loadConfig } from '../../config/load.ts'
 import type { Config } from '../../config/schema.ts'
 import type { Migrations, ServingMember } from '../../member/release-follower.ts'
 import {
@@ -20,23 +19,14 @@ import {
   type Terms,
 } from '../shared/ledger.ts'
 import { refuse } from '../shared/manifest.ts'
-import { type Findings, type MemberState, type Peer, SILENCE_MS_MAX } from '../shared/steps.ts'
+import type { Findings, MemberState, Peer } from '../shared/steps.ts'
 import { AssetLister, keptFiles } from './asset-list.ts'
-import { checkRelease } from './check.ts'
 import type { MemberRecord, ReleaseFolder } from './folder.ts'
+import { HeardCommands } from './heard-commands.ts'
 import { LedgerCopy } from './ledger-copy.ts'
-import { makeLinkedFolders } from './linked-folders.ts'
-import {
-  activeMap,
-  loadRelease,
-  type Machine,
-  type MachineSource,
-  type MapSource,
-  readMachine,
-  staged,
-  withRunningCode,
-} from './machine.ts'
-import { fetchRelease, newerLedger, peersIn, repairRelease, StoredLedger } from './peers.ts'
+import type { Loader } from './loader.ts'
+import { type Machine, type MapSource, staged, withRunningCode } from './machine.ts'
+import { fetchRelease, newerLedger, repairRelease, StoredLedger } from './peers.ts'
 
 const ROUND_MS = 3_000
 /** Each attempt may start processes or fetch files. */
@@ -46,12 +36,11 @@ const APPLY_MS_MAX = 60_000
 /** Less than the command waits for a step. */
 const GIVE_WAY_MS_MAX = 15_000
 const PEERS_ASKED_MAX = 16
-const TOKENS_MAX = 100
 
 interface FollowerInit {
   readonly id: string
   readonly role: 'front' | 'node'
-  readonly source: MachineSource
+  readonly loader: Loader
   readonly folder: ReleaseFolder
   readonly record: MemberRecord
   readonly log: Logger
@@ -72,16 +61,12 @@ export class Follower {
   readonly folder: ReleaseFolder
   readonly copy: LedgerCopy
   readonly migrations: Migrations
+  readonly commands = new HeardCommands()
   readonly #init: FollowerInit
   readonly #assets: AssetLister
-  /** As last read. */
-  #machine: Machine | undefined
-  #peersOfFile: readonly Peer[] = []
   #serving: ServingMember | undefined
   /** Loads and applies the configuration. Undefined: the member has not started. */
   #refresh: (() => Promise<void>) | undefined
-  /** When the command of each token was last heard. */
-  readonly #heardMs = new Map<string, number>()
   #checked: Omit<Stage, 'before' | 'terms'> | undefined
   #stage: Stage | undefined
   /** Changes of what the member runs, one at a time. */
@@ -103,6 +88,8 @@ export class Follower {
     })
     this.copy = copy
     const stage = (): Stage | undefined => this.#stage
+    const isFinal = (): boolean =>
+      copy.ledger.history.some((each) => each.token === stage()?.token && each.isFinal)
     this.migrations = {
       get releases() {
         return copy.ledger.migrations ?? []
@@ -116,9 +103,14 @@ export class Follower {
       get isPushing() {
         return stage() !== undefined
       },
-      add: async (release, versions, hasStarted) => {
-        await this.#amend(release, (ledger) => migrating(ledger, versions, hasStarted))
+      get isFinal() {
+        return isFinal()
       },
+      get awaitsFronts() {
+        return stage()?.terms?.awaitsFronts === true && !isFinal()
+      },
+      add: (release, versions, hasStarted) =>
+        this.#amend(release, (ledger) => migrating(ledger, versions, hasStarted)),
       complete: (release) => this.#amend(release, madeFinal),
       load: (release) => this.#loadOther(release),
     }
@@ -148,30 +140,23 @@ export class Follower {
   }
 
   get keys(): readonly string[] {
-    return this.#serving?.member.keyRing.keys ?? this.#machine?.keys.keys ?? []
+    return this.#serving?.member.keyRing.keys ?? this.#init.loader.machine?.keys.keys ?? []
   }
 
   /** Reads the configuration that the member should have now. */
   readonly load = async (): Promise<Config> => {
-    const { source, folder } = this.#init
-    const machine = await this.readMachine()
+    const { loader, folder } = this.#init
     const stage = this.#stage
     const { local } = this.#record
-    const release = stage?.release ?? local.accepted
-    if (release === undefined || machine.folder === undefined)
-      return loadConfig(source.file, source)
-    const map = stage?.map ?? (await activeMap(machine, folder, local))
-    const loaded = await loadRelease(machine, folder, { release, map })
-    await Promise.all([makeLinkedFolders(loaded, folder), this.#listAssets(loaded)])
+    const loaded = await loader.toRun(local, stage?.release ?? local.accepted, stage?.map)
+    if (loaded.release === undefined) return loaded
+    await this.#listAssets(loaded)
     const config = await withRunningCode(loaded, folder, this.#serving?.code?.())
     return stage ? staged(config, stage.before) : config
   }
 
-  async readMachine(): Promise<Machine> {
-    const machine = await readMachine(this.#init.source)
-    this.#peersOfFile = peersIn((await activeMap(machine, this.folder, this.#record.local)).map)
-    this.#machine = machine
-    return machine
+  readMachine(): Promise<Machine> {
+    return this.#init.loader.readMachine(this.#record.local)
   }
 
   attach(serving: ServingMember): void {
@@ -201,11 +186,11 @@ export class Follower {
     const serving = this.#serving
     return {
       id: this.#init.id,
-      cluster: serving?.member.config.map.cluster ?? this.#machine!.map.map.cluster,
+      cluster: serving?.member.config.map.cluster ?? this.#init.loader.machine!.map.map.cluster,
       members: this.#members,
       folderId: this.folder.id,
       ledger,
-      tokens: [...this.#heardMs.keys()].filter((token) => this.isHeard(token)),
+      tokens: this.commands.tokens,
       isWaiting: serving === undefined,
       hasStore: store !== undefined,
       isSettled: this.#settledVersion === ledger.version,
@@ -218,10 +203,7 @@ export class Follower {
 
   /** Returns who has begun another push or rollback since that of this token. */
   heartbeat(token: string, isOver: boolean): string | undefined {
-    for (const each of this.#heardMs.keys()) if (!this.isHeard(each)) this.#heardMs.delete(each)
-    if (isOver) this.#heardMs.delete(token)
-    else if (this.#heardMs.has(token) || this.#heardMs.size < TOKENS_MAX)
-      this.#heardMs.set(token, performance.now())
+    this.commands.onHeartbeat(token, isOver)
     const { history } = this.ledger
     const own = history.findIndex((attempt) => attempt.token === token)
     return own === -1 ? undefined : history[own + 1]?.by
@@ -258,9 +240,8 @@ export class Follower {
     // After what an earlier push has left to do.
     void this.#settle()
     return this.#inTurn(async () => {
-      const { findings, map, isBehind } = await checkRelease({
+      const { findings, map, isBehind } = await this.#init.loader.check({
         ...this.#init,
-        machine: await this.readMachine(),
         local: this.#record.local,
         ledger: this.ledger,
         serving: this.#serving,
@@ -304,12 +285,13 @@ export class Follower {
   }
 
   get hasOptedOut(): boolean {
-    return this.#machine !== undefined && this.#machine.folder === undefined
+    const { machine } = this.#init.loader
+    return machine !== undefined && machine.folder === undefined
   }
 
   get #members(): readonly Peer[] {
     const members = this.#serving?.view.cluster().members
-    if (!members) return this.#peersOfFile
+    if (!members) return this.#init.loader.peers
     return members
       .filter(({ joined, state }) => !joined || state === 'alive' || state === 'suspect')
       .map((member) => {
@@ -327,18 +309,13 @@ export class Follower {
     return { folder, release, peers: this.#others, keys, record: this.#record }
   }
 
-  /** Changes the ledger for a deploy of the release. False: that deploy belongs to no push that lets nodes do so. */
-  async #amend(
-    release: string,
-    change: (ledger: Ledger, terms: Terms) => Ledger,
-  ): Promise<boolean> {
+  /** Changes the ledger for a deploy of the release, if that deploy belongs to a push that lets nodes do so. */
+  async #amend(release: string, change: (ledger: Ledger, terms: Terms) => Ledger): Promise<void> {
     const stage = this.#stage?.release === release ? this.#stage : undefined
     if (!stage && ![this.ledger.accepted, this.#record.local.accepted].includes(release))
       refuse('the push of this code has ended')
     const terms = stage?.terms
-    if (!stage || !terms) return false
-    await this.copy.amend(stage.token, (ledger) => change(ledger, terms))
-    return true
+    if (stage && terms) await this.copy.amend(stage.token, (ledger) => change(ledger, terms))
   }
 
   async #listAssets(config: Config | undefined): Promise<void> {
@@ -352,18 +329,12 @@ export class Follower {
 
   async #loadOther(release: string): Promise<Config> {
     if (!this.folder.has(release)) await fetchRelease(this.#fetching(release))
-    const machine = await this.readMachine()
-    const map = await activeMap(machine, this.folder, this.#record.local)
-    return loadRelease(machine, this.folder, { release, map })
+    return this.#init.loader.other(this.#record.local, release)
   }
 
   get #store(): StoredLedger | undefined {
     const hasNodes = this.#members.some(({ role }) => role === 'node')
     return this.#serving && hasNodes ? new StoredLedger(this.#serving) : undefined
-  }
-
-  isHeard(token: string): boolean {
-    return performance.now() - (this.#heardMs.get(token) ?? -Infinity) < SILENCE_MS_MAX
   }
 
   async #follow(): Promise<void> {
@@ -436,7 +407,7 @@ export class Follower {
   /** The attempt whose command the member hears from. */
   get #ledAttempt() {
     const attempt = runningAttempt(this.ledger)
-    return attempt && this.isHeard(attempt.token) ? attempt : undefined
+    return attempt && this.commands.has(attempt.token) ? attempt : undefined
   }
 
   async #fetchAccepted({ accepted, map, version }: Ledger): Promise<void> {

@@ -12,6 +12,7 @@ import type { ReleaseFollower } from '../../member/release-follower.ts'
 import { answerStep } from './answers.ts'
 import { ReleaseFolder } from './folder.ts'
 import { Follower } from './follower.ts'
+import { Loader } from './loader.ts'
 import { activeMap, loadRelease, type Machine, type MachineSource, readMachine } from './machine.ts'
 import { openWaitingRoom } from './waiting-room.ts'
 
@@ -38,7 +39,8 @@ export async function startFollower(start: MemberStart): Promise<StartedFollower
   const { id, role, source, lastFolder } = start
   const log = createLogger({ role, id }, process.env['ARIES_LOG'] ?? 'info')
   const folder = await ReleaseFolder.create(lastFolder ?? (await readMachine(source)).folder!, id)
-  const follower = new Follower({ id, role, source, folder, log, record: await folder.record() })
+  const loader = new Loader(source, folder)
+  const follower = new Follower({ id, role, loader, folder, log, record: await folder.record() })
   if (lastFolder === undefined) {
     const machine = await follower.readMachine()
     await follower.catchUp()

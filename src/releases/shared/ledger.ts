@@ -62,6 +62,8 @@ export const termsSchema = z.object({
   lacksMap: z.boolean(),
   /** A deploy has shown that the release reads all stored states. */
   readsAllStates: z.boolean(),
+  /** A front has yet to try the configuration, so no node accepts the release. Nodes of 0.8.0 ignore this field. */
+  awaitsFronts: z.boolean().optional(),
 })
 
 export type Terms = z.output<typeof termsSchema>
@@ -126,7 +128,7 @@ export function migrating(
   return isFinal || isKnown ? ledger : { ...withLast(ledger, { hasMigrated: true }), migrations }
 }
 
-/** The running attempt is about to migrate all other states, so there is no way back. */
+/** The running attempt migrates all other states, or has migrated them, so there is no way back. */
 export function madeFinal(ledger: Ledger, terms: Terms): Ledger {
   if (ledger.history.at(-1)!.isFinal) return ledger
   // A node that has restarted meanwhile needs `migrations` until it runs the release.
