@@ -3,9 +3,10 @@ import t from 'tap'
 import { BUGS, OUTAGE_BUGS } from './bugs.ts'
 import { planted } from './find-bug.ts'
 import { PLACEMENT_BUGS } from './placement-bugs.ts'
+import { PUSH_BUGS } from './push-bugs.ts'
 
 t.test('every bug changes a function that exists', async (t) => {
-  for (const bug of [...BUGS, ...OUTAGE_BUGS, ...PLACEMENT_BUGS]) {
+  for (const bug of [...BUGS, ...OUTAGE_BUGS, ...PLACEMENT_BUGS, ...PUSH_BUGS]) {
     t.doesNotThrow(() => planted(bug), `${bug.file}: ${bug.name}`)
   }
 })

@@ -11,6 +11,7 @@ import {
   scriptedAreas,
 } from './move-area.ts'
 import { placementArea } from './placement-area.ts'
+import { pushesArea } from './pushes/area.ts'
 import { rebalanceArea } from './rebalance-area.ts'
 import { requestsArea } from './requests-area.ts'
 import { healthyArea, hoursArea, sicknessArea } from './sickness-area.ts'
@@ -28,6 +29,7 @@ export const areas: readonly SimArea[] = [
   forceArea,
   leaveArea,
   ...scriptedAreas,
+  pushesArea,
   addressesArea,
   healthyArea,
   hoursArea,

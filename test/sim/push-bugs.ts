@@ -1,0 +1,37 @@
+import type { Bug } from './find-bug.ts'
+
+/** Bugs to be found by the area `pushes`. */
+export const PUSH_BUGS: readonly Bug[] = [
+  {
+    name: 'a release is accepted with its migration before a front has tried its routes',
+    file: 'releases/machine/follower.ts',
+    in: 'Follower.stage',
+    instead:
+      '(original, token, terms) => original(token, terms && { ...terms, awaitsFronts: false })',
+  },
+  {
+    name: 'the ledger forgets which code has migrated states',
+    file: 'releases/shared/ledger.ts',
+    in: 'begun',
+    instead:
+      '(original, ledger, attempt) => original({ ...ledger, migrations: undefined }, attempt)',
+  },
+  {
+    name: 'a command goes on although its compare-and-set has failed',
+    file: 'releases/command/cluster.ts',
+    in: 'Cluster.#decide',
+    instead: '(original, ledger) => original(ledger).then(() => true)',
+  },
+  {
+    name: 'a member waits for a lost command for ever',
+    file: 'releases/machine/heard-commands.ts',
+    in: 'HeardCommands.has',
+    instead: '(_original, token) => this.#heardMs.has(token)',
+  },
+  {
+    name: 'a rollback takes the workers back before the tasks',
+    file: 'releases/command/switch-code.ts',
+    in: 'switchCode',
+    instead: '(original, plan) => original({ ...plan, goesBack: false })',
+  },
+]

@@ -1,0 +1,107 @@
+/**
+ * The invariants of pushes:
+ *
+ * - P1: at rest, all members have one ledger, and serve its accepted release with its code.
+ * - P2: at rest, each node has code that reads the state of every worker.
+ * - P3: a further push succeeds.
+ * - P4: a command that names an outcome is right.
+ * - P5: routes that fail their trial are not accepted.
+ * - P6: without faults, no page is newer than a task, and no task is newer than a worker.
+ * - P7: no process loses the folder of its release.
+ */
+import { isDeepStrictEqual } from 'node:util'
+import { type Ledger, outcomeWithoutCommand } from '../../../src/releases/shared/ledger.ts'
+import type { Command } from './commands.ts'
+import type { Member } from './member.ts'
+import type { PushWorld } from './world.ts'
+
+export function membersOf({ machines }: PushWorld): Member[] {
+  return [...machines.values()].flatMap(({ member }) => (member?.config ? [member] : []))
+}
+
+/** Code that no worker can get may be accepted while no worker is open. A node that has workers then keeps its own code, and says so. */
+export function hasRunnableCode(world: PushWorld): boolean {
+  const { fault } = world.catalog.get(membersOf(world)[0]!.follower.ledger.accepted)
+  return fault !== 'start' && fault !== 'migrate'
+}
+
+/** P1. Undefined: it holds. */
+export function whyNotAtRest(world: PushWorld): string | undefined {
+  const { catalog, machines } = world
+  const members = membersOf(world)
+  if (members.length < machines.size) return 'a member does not start'
+  const { ledger } = members[0]!.follower
+  const { code } = catalog.get(ledger.accepted)
+  const isRunnable = hasRunnableCode(world)
+  for (const { id, follower, config, node } of members) {
+    if (follower.ledger.version !== ledger.version) return `${id} has an older or newer ledger`
+    if (config!.release !== ledger.accepted) return `${id} serves ${Number(config!.release)}`
+    if (node && !isRunnable) continue
+    if (follower.note !== undefined) return `${id} says: ${follower.note}`
+    if (!node) continue
+    if (node.deploy.running) return `${id} still deploys`
+    for (const process of [node.hosts.current, node.pools.current])
+      if (process?.release.code !== code) return `${id} runs ${Number(process?.release.name)}`
+  }
+  return undefined
+}
+
+/** P1. Copies of one version must be equal. */
+export function checkLedgers(world: PushWorld): void {
+  const [first, ...others] = membersOf(world).map(({ follower }) => plain(follower.ledger))
+  if (others.some((each) => !isDeepStrictEqual(each, first)))
+    world.violate('P1 the members have different ledgers of one version')
+}
+
+/** P4. Each release is pushed once. */
+export function checkOutcome({ violate }: PushWorld, command: Command, ledger: Ledger): void {
+  const { order, result } = command
+  const told = /^release \w+ is (accepted|refused|undone|stopped)/.exec(result?.text ?? '')?.[1]
+  if (order.release === undefined || told === undefined) return
+  if (wasAccepted(ledger, order.release) !== (told === 'accepted'))
+    violate(`P4 the push of ${Number(order.release)} has said "${told}", unlike the ledger`)
+}
+
+/** P5. */
+export function checkRoutes(world: PushWorld, { order }: Command, ledger: Ledger): void {
+  const { release, trialMs, isForced } = order
+  if (release === undefined || trialMs === 0 || isForced) return
+  const { before } = ledger.kept.find((each) => each.release === release) ?? {}
+  const areBad = (name: string): boolean => world.catalog.get(name).hasBadRoutes
+  if (before !== undefined && areBad(release) && !areBad(before))
+    world.violate(`P5 the bad routes of ${Number(release)} are accepted`)
+}
+
+/** P6. */
+export function checkOrder(world: PushWorld): void {
+  const members = membersOf(world)
+  const nodes = members.flatMap(({ node }) => node ?? [])
+  const pages = members
+    .filter(({ node }) => !node)
+    .map(({ config }) => world.catalog.get(config!.release).code)
+  const tasks = nodes.flatMap(({ servingPools }) => servingPools.map(({ release }) => release.code))
+  const workers = nodes.flatMap((node) => [...node.workers.all()].map(({ host }) => host.release))
+  if (Math.max(...pages) > Math.min(...tasks)) world.violate('P6 a page is newer than a task')
+  if (Math.max(...tasks) > Math.min(...workers.map(({ code }) => code)))
+    world.violate('P6 a task is newer than a worker')
+}
+
+/** P7. */
+export function checkFolders(world: PushWorld): void {
+  for (const { id, machine, config, node } of membersOf(world)) {
+    const lost = [config!.release!, ...(node?.code().inUse ?? [])].find(
+      (release) => !machine.disk.has(release),
+    )
+    if (lost) world.violate(`P7 ${id} runs ${Number(lost)} without its folder`)
+  }
+}
+
+function wasAccepted({ history }: Ledger, release: string): boolean {
+  return history.some(
+    (each) => each.release === release && outcomeWithoutCommand(each) === 'accepted',
+  )
+}
+
+function plain(ledger: Ledger): unknown {
+  return JSON.parse(JSON.stringify(ledger))
+}

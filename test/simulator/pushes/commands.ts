@@ -1,0 +1,101 @@
+/** Runs the production `aries push` and `aries rollback`, each in a process of its own. */
+import { Readable } from 'node:stream'
+import { text } from 'node:stream/consumers'
+import { OPERATIONS } from '../../../src/admin/operations.ts'
+import { toAriesError } from '../../../src/base/errors.ts'
+import { deployTools } from '../../../src/cli/deploy/push-deploys.ts'
+import { change, type Output, rollback } from '../../../src/releases/command/commands.ts'
+import { answerStep } from '../../../src/releases/machine/answers.ts'
+import { VirtualProcess } from '../runtime/process.ts'
+import { KEYS, type PushWorld } from './world.ts'
+
+/** A command that another has replaced needs this time to print its error. */
+const EXIT_MS = 500
+
+export interface Order {
+  /** Undefined: a rollback. */
+  readonly release: string | undefined
+  readonly trialMs: number
+  readonly isForced: boolean
+  /** The member whose admin port the command is given. */
+  readonly admin: string
+}
+
+export class Command {
+  readonly order: Order
+  readonly process: VirtualProcess
+  /** The last words. Undefined: it runs, or was killed. */
+  result: { readonly isOk: boolean; readonly text: string } | undefined
+  readonly #cancelling = new AbortController()
+
+  constructor(world: PushWorld, name: string, order: Order) {
+    this.order = order
+    this.process = new VirtualProcess(world.clock, name, name)
+    const say = (line: string): void => world.say(`${name}: ${line}`)
+    const end = (isOk: boolean, words: string): void => {
+      this.result = { isOk, text: words }
+      say(`exits with ${isOk ? 0 : 1}: ${words}`)
+      setTimeout(() => this.process.kill(), EXIT_MS)
+    }
+    this.process.run(() => {
+      this.#run(world, say).then(
+        (output) => end(!output.hasFailed, output.text),
+        (error: unknown) => end(false, toAriesError(error).message),
+      )
+    })
+  }
+
+  /** Ctrl-C. */
+  cancel(): void {
+    this.process.run(() => this.#cancelling.abort())
+  }
+
+  #run({ network, machines }: PushWorld, say: (line: string) => void): Promise<Output> {
+    const { release, trialMs, isForced, admin } = this.order
+    const { signal } = this.#cancelling
+    const clientAt = (address: string) => ({
+      call: async (name: keyof typeof OPERATIONS, params: object) => {
+        const id = idOf(address)
+        const answer = await network.call(id, () => machines.get(id)!.member!.operate(name, params))
+        return name === 'trials' ? OPERATIONS.trials.narrow!(answer as never, {}) : answer
+      },
+    })
+    const confirm = async (): Promise<boolean> => true
+    const tools = { ...deployTools(clientAt as never, signal, say), remark: say, confirm, signal }
+    const access = { admin: `${admin}:1`, keys: KEYS }
+    const options = { isForced, listsKept: false }
+    if (release === undefined) return rollback({ name: undefined, ...options }, access, tools)
+    const packed = { release, manifest: { entries: [] }, text: '' } as never
+    return change({ kind: 'push', ...options }, access, tools, () => ({ release, packed, trialMs }))
+  }
+}
+
+interface StepRequest {
+  readonly origin: string
+  readonly path: string
+  readonly body: string
+  readonly headersTimeout: number
+}
+
+/** Takes the place of `Agent.request` in a `StepClient`. */
+export async function requestStep({ network, machines }: PushWorld, request: StepRequest) {
+  const { origin, path: url, body, headersTimeout } = request
+  const id = idOf(origin)
+  const answer = async (): Promise<[number, string]> => {
+    const incoming = Object.assign(Readable.from([Buffer.from(body)]), { url, complete: true })
+    try {
+      const step = /(\w+)(?:\?|$)/.exec(url)![1]!
+      const given = await answerStep(machines.get(id)!.member!.follower, step, incoming as never)
+      return [200, typeof given.body === 'string' ? given.body : await text(given.body)]
+    } catch (error) {
+      return [500, JSON.stringify(toAriesError(error).toBody())]
+    }
+  }
+  const [statusCode, words] = await network.call(id, answer, headersTimeout)
+  const json = async (): Promise<unknown> => JSON.parse(words)
+  return { statusCode, body: Object.assign(Readable.from([words]), { json }) }
+}
+
+function idOf(address: string): string {
+  return /(\w+):1$/.exec(address)![1]!
+}

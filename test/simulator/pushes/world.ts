@@ -1,0 +1,31 @@
+/** What all parts of one seed share. */
+import type { WorkerId } from '../../../src/base/identity.ts'
+import type { VirtualClock } from '../../../src/base/virtual-clock.ts'
+import type { Random } from '../../../src/base/world.ts'
+import type { Catalog } from './catalog.ts'
+import type { Machine } from './machine.ts'
+import type { Network } from './network.ts'
+
+export const STORE = 'store'
+export const KEYS = ['a key of the simulated cluster']
+
+export interface StoredWorker {
+  readonly id: WorkerId
+  /** Of the class that has last written the state. */
+  version: number
+  /** Empty: the worker is released. */
+  node: string
+  incarnation: number
+}
+
+export interface PushWorld {
+  readonly clock: VirtualClock
+  readonly random: Random
+  readonly network: Network
+  readonly catalog: Catalog
+  /** Fronts first. Each has one member, of the same name. */
+  readonly machines: Map<string, Machine>
+  readonly store: { ledger: string | undefined; workers: Map<string, StoredWorker> }
+  readonly say: (text: string) => void
+  readonly violate: (text: string) => void
+}
