@@ -49,6 +49,16 @@ export interface NodeRecord {
   readonly isRevoked: boolean
 }
 
+/** A lock that running nodes share. The system frees it when their processes end, long before their leases do. */
+export interface NodeLock {
+  /** For how long a node that runs may be without the lock. */
+  readonly lapseMs: number
+  /** This process holds the lock at the latest from its `Store.watch` on. False: it cannot. */
+  hold(): Promise<boolean>
+  /** False if a node holds the lock, or if that is not known. It may make these nodes renew their leases at once. */
+  isFree(nodes: readonly string[]): Promise<boolean>
+}
+
 /** One life of a node, which evicts another one or writes a job. */
 export interface NodeIncarnation {
   readonly node: string
@@ -282,6 +292,9 @@ export interface Store extends JobStore {
   notes(): Promise<ReadonlyMap<string, string>>
   /** Replaces the note `before` (undefined: none). False when the current note is another one. */
   note(name: string, text: string, before: string | undefined): Promise<boolean>
+
+  /** A store in memory has none. */
+  readonly nodeLock?: NodeLock
 
   /** Creates a new active incarnation of the node, and voids older ones. */
   register(node: string, leaseMs: number): Promise<Incarnation>

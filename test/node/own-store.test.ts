@@ -144,6 +144,30 @@ t.test('a lease that nobody renews counts for one lease, whatever the clock says
   await t.resolves(enter(store, mapOf('demo'), 'n1'))
 })
 
+t.test('a free lock counts only for nodes that took it, and were not seen alive', async (t) => {
+  const store = await plainStoreOf(t)
+  const map = mapOf('demo')
+  await enter(store, map, 'n1')
+  await store.register('n1', LEASE_MS)
+  /** How long a node with a long lease waits. `isFree` gets the time since its start. */
+  const waitMs = async (note: string, isFree: (nowMs: number) => Promise<boolean>) => {
+    await store.note('network n1', note, (await store.notes()).get('network n1'))
+    const world = hastyWorld()
+    Object.assign(store.nodeLock!, { lapseMs: 1_000, isFree: () => isFree(world.clock.nowMs()) })
+    const gossip = { selfId: 'n1', member: () => undefined }
+    const log = { warn: () => {} } as unknown as Logger
+    await enterStore({ store, gossip, log, world }, { map, self: map.nodes[0]!, leaseMs: 10_000 })
+    return world.clock.nowMs()
+  }
+  const locked = 'another container with lock'
+  t.equal(await waitMs(locked, async () => true), 1_000)
+  t.equal(await waitMs(locked, async (nowMs) => nowMs !== 900), 2_000, 'a node has reconnected')
+  t.ok((await waitMs('another container', async () => true)) > 10_000, 'a node of 0.8.0')
+  t.ok((await waitMs(locked, async (nowMs) => nowMs > 6_000)) > 10_000, 'the original restarts')
+  const renews = async (nowMs: number) => nowMs > 0 || store.renew('n1', 1, 2 * LEASE_MS)
+  t.ok((await waitMs(locked, renews)) > 10_000, 'a node without its lock has renewed its lease')
+})
+
 const inNewNetwork = (...command: string[]) =>
   spawnSync('unshare', ['-rnm', 'sh', '-c', 'mount -t sysfs sys /sys && "$@"', 'sh', ...command])
 const skip = inNewNetwork('true').status !== 0 && 'it needs network namespaces'

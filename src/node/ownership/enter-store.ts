@@ -22,6 +22,8 @@ const HEARD_MS = 5_000
 const QUIET_MS = 3_000
 const CONNECT_TIMEOUT_MS = 1_000
 const POLL_MS = 100
+/** Ends the note of a node's network if that node holds the `NodeLock`. A node of 0.8.0 holds none, and replaces the note. */
+const HOLDS_LOCK = ' with lock'
 
 /** The cluster that owns the store. Undefined: none, or an older version did not record it. */
 export function clusterOf(notes: ReadonlyMap<string, string>): string | undefined {
@@ -79,7 +81,7 @@ interface EntryTerms {
  * Clusters that were made from one template share their name, and in containers also the names of their hosts. Only the
  * key tells them apart, and nothing that is derived from the key may be in the store. So gossip must hear at least one of
  * the nodes that are active in the store, or all of them if the store has no name. Nodes that are gone are waited for until
- * their leases end, unless this node `isReturning`.
+ * their leases end, unless this node `isReturning`, or their lock shows that they have ended.
  */
 export async function enterStore(deps: EntryDeps, terms: EntryTerms): Promise<void> {
   const { store, gossip, log, world } = deps
@@ -87,6 +89,7 @@ export async function enterStore(deps: EntryDeps, terms: EntryTerms): Promise<vo
   const heardMs = world.clock.nowMs() + HEARD_MS
   let quietSinceMs: number | undefined
   const isRenewed = renewalWatch(world, leaseMs)
+  const haveEnded = endWatch(deps, terms, heardMs)
   for (let hasWarned = false; ; await sleep(world.clock, POLL_MS)) {
     // A node writes its notes before it registers, so these notes have every node that was read.
     const active = await activeNodes(store)
@@ -99,7 +102,9 @@ export async function enterStore(deps: EntryDeps, terms: EntryTerms): Promise<vo
     const unknown = unheard.filter((node) => isRenewed(node) || !isDeclared(node, terms, notes))
     const isOurs =
       owner !== undefined &&
-      (unheard.length < active.length || (await isReturning(gossip, terms, unknown, notes)))
+      (unheard.length < active.length ||
+        (await isReturning(gossip, terms, unknown, notes)) ||
+        (await haveEnded(unknown, notes)))
     if (!isOurs && unknown.length > 0) {
       quietSinceMs = undefined
       const ids = unknown.map(({ id }) => id).join(', ')
@@ -117,7 +122,8 @@ export async function enterStore(deps: EntryDeps, terms: EntryTerms): Promise<vo
     quietSinceMs ??= world.clock.nowMs()
     if (wasRefused && !isOurs && world.clock.nowMs() < quietSinceMs + QUIET_MS) continue
     if (owner === undefined && !(await give(store, map.cluster, undefined))) continue
-    const own = { [placeNote(self.id)]: placeOf(self), [networkNote(self.id)]: ownNetwork() }
+    const network = ownNetwork() + ((await store.nodeLock?.hold()) ? HOLDS_LOCK : '')
+    const own = { [placeNote(self.id)]: placeOf(self), [networkNote(self.id)]: network }
     for (const [name, text] of Object.entries(own))
       if (notes.get(name) !== text) await store.note(name, text, notes.get(name))
     return
@@ -134,6 +140,38 @@ function renewalWatch(world: World, leaseMs: number): (node: NodeRecord) => bool
     const nowMs = world.clock.nowMs()
     if (seen.get(id)?.leaseUntilMs !== leaseUntilMs) seen.set(id, { leaseUntilMs, sinceMs: nowMs })
     return nowMs - seen.get(id)!.sinceMs <= leaseMs
+  }
+}
+
+/**
+ * Returns a function that says whether the nodes have ended, although their leases last. Once they have renewed a lease, or
+ * hold their lock after `heardMs`, it says no for good: a copy that waits must not slip in when the original restarts.
+ */
+function endWatch({ store, world }: EntryDeps, terms: EntryTerms, heardMs: number) {
+  const lock = store.nodeLock
+  const firstLeases = new Map<string, number>()
+  let wereAlive = terms.wasRefused === true
+  let freeSinceMs: number | undefined
+  return async (
+    nodes: readonly NodeRecord[],
+    notes: ReadonlyMap<string, string>,
+  ): Promise<boolean> => {
+    for (const { id, leaseUntilMs } of nodes) {
+      if (!firstLeases.has(id)) firstLeases.set(id, leaseUntilMs)
+      wereAlive ||= firstLeases.get(id) !== leaseUntilMs
+    }
+    const hasLock = (node: NodeRecord): boolean =>
+      isDeclared(node, terms, notes) &&
+      notes.get(networkNote(node.id))?.endsWith(HOLDS_LOCK) === true
+    if (!lock || wereAlive || nodes.length === 0 || !nodes.every(hasLock)) return false
+    const askedMs = world.clock.nowMs()
+    if (await lock.isFree(nodes.map(({ id }) => id))) {
+      freeSinceMs ??= world.clock.nowMs()
+      return lock.lapseMs === 0 || askedMs - freeSinceMs >= lock.lapseMs
+    }
+    freeSinceMs = undefined
+    wereAlive = askedMs >= heardMs
+    return false
   }
 }
 
@@ -159,7 +197,7 @@ async function isReturning(
 ): Promise<boolean> {
   const { map, self } = terms
   // Release 0.7.0 notes no network, but the place of a loopback address names its machine.
-  const network = notes.get(networkNote(self.id))
+  const network = notes.get(networkNote(self.id))?.replace(HOLDS_LOCK, '')
   const isSameNetwork = network === undefined ? isLoopback(self.host) : network === ownNetwork()
   if (!isDeclared(self, terms, notes) || !isSameNetwork) return false
   const declared = [...map.nodes, self].filter(

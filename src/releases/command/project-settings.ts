@@ -123,7 +123,7 @@ function dataOf(
     const beside = dirname(file)
     // A folder that the store has to itself may have its backups, too.
     if (existsSync(file) && !isWithin(beside, document.file)) paths.push(beside)
-    else paths.push(file, `${file}-wal`, `${file}-shm`, join(beside, 'logs'))
+    else paths.push(file, `${file}-wal`, `${file}-shm`, `${file}-lock`, join(beside, 'logs'))
   }
   return paths
 }

@@ -38,6 +38,7 @@ import type {
   StoreTrouble,
   WorkerPage,
 } from '../../store.ts'
+import { AdvisoryLock } from './advisory-lock.ts'
 import { claimAll, prepareClaim } from './claim.ts'
 import { commitRecords, prepareCommit, testWrite } from './commit.ts'
 import { Connector } from './connector.ts'
@@ -57,6 +58,7 @@ import { CONNECTIONS_KEPT } from './url.ts'
 /** Channel for evictions. The payload is the id of the node. */
 const CHANNEL = 'aries_nodes'
 const RETRY_MS_MIN = 100
+/** Less than `AdvisoryLock.lapseMs`. */
 const RETRY_MS_MAX = 2_000
 
 const EVICTED = "SELECT FROM aries_nodes WHERE id = $1 AND status = 'evicted'"
@@ -64,6 +66,7 @@ const EVICTED = "SELECT FROM aries_nodes WHERE id = $1 AND status = 'evicted'"
 /** Implements `Store.watch` on a connection of its own, which reconnects when it is lost. */
 class NodeWatch {
   readonly #connector: Connector
+  readonly #lock: AdvisoryLock
   readonly #node: string
   readonly #onEvicted: () => void
   #client: pg.Client | undefined
@@ -71,8 +74,9 @@ class NodeWatch {
   #retryMs = RETRY_MS_MIN
   #stopped = false
 
-  constructor(connector: Connector, node: string, onEvicted: () => void) {
+  constructor(connector: Connector, lock: AdvisoryLock, node: string, onEvicted: () => void) {
     this.#connector = connector
+    this.#lock = lock
     this.#node = node
     this.#onEvicted = onEvicted
     void this.#connect()
@@ -110,6 +114,7 @@ class NodeWatch {
       // Other programs would get the notifications. The node then learns of an eviction when it renews its lease.
       const isShared = (await this.#connector.poolingOf(client)) === 'transaction'
       if (!isShared) await client.query(`LISTEN ${CHANNEL}`)
+      await this.#lock.takeOn(client)
       this.#retryMs = RETRY_MS_MIN
       // Catches evictions that happened while the connection was down.
       const { rowCount } = await client.query({ text: EVICTED, values: [this.#node] })
@@ -234,6 +239,7 @@ const DUE_RELEASES = {
 /** The store for clusters of several machines. Needs PostgreSQL 15 or newer. */
 export class PostgresStore implements Store {
   readonly description: string
+  readonly nodeLock: AdvisoryLock
   readonly #log: Logger
   readonly #session: Session
   readonly #connector: Connector
@@ -272,6 +278,7 @@ export class PostgresStore implements Store {
       { description, check, serverChanged },
     )
     this.#session = session
+    this.nodeLock = new AdvisoryLock(session, CHANNEL)
     this.#claims = new Batcher((requests) => claimAll(session, requests), CLAIMS_MAX)
     this.#owners = new Batcher((ids) => readOwners(session, ids), OWNERS_MAX)
     this.#loads = new Loads(session)
@@ -416,7 +423,7 @@ export class PostgresStore implements Store {
   }
 
   watch(node: string, onEvicted: () => void): () => void {
-    const watch = new NodeWatch(this.#connector, node, onEvicted)
+    const watch = new NodeWatch(this.#connector, this.nodeLock, node, onEvicted)
     this.#watches.add(watch)
     return () => {
       this.#watches.delete(watch)

@@ -44,6 +44,7 @@ import type {
 } from '../../store.ts'
 import type { OpenMode } from './database.ts'
 import { type LoadedSlice, splitSections } from './loads.ts'
+import { LockFile } from './lock-file.ts'
 import type { Reads } from './reads.ts'
 import type { Batch, Call, FromThread, ThreadInit, ToThread } from './sqlite-ipc.ts'
 import type { Writes } from './writes.ts'
@@ -68,6 +69,7 @@ interface PendingBatch {
 /** The embedded store: one file for all processes of a machine. SQLite calls block, so they run in a thread. */
 export class SqliteStore implements Store {
   readonly description: string
+  readonly nodeLock: LockFile
   readonly #thread: Worker
   readonly #batches = new Map<number, PendingBatch>()
   readonly #reads: Batcher<Call, unknown>
@@ -89,6 +91,7 @@ export class SqliteStore implements Store {
   private constructor(thread: Worker, path: string, openAnother: () => Promise<SqliteStore>) {
     this.#openAnother = openAnother
     this.description = `sqlite:${path}`
+    this.nodeLock = new LockFile(path)
     this.#thread = thread
     this.#reads = new Batcher((reads) => this.#send({ reads }), READS_MAX)
     this.#writes = new Batcher((writes) => this.#send({ writes }), WRITES_MAX)
@@ -288,6 +291,7 @@ export class SqliteStore implements Store {
     this.#watches.clear()
     const leaseReader = this.#leaseReader?.then((store) => store?.close())
     await Promise.all([this.#reads.close(), this.#writes.close(), leaseReader])
+    this.nodeLock.close()
     if (this.#failure !== undefined) return
     const ended = new Promise((resolve) => this.#thread.once('exit', resolve))
     this.#thread.postMessage({ close: true } satisfies ToThread)

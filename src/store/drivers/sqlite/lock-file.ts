@@ -1,0 +1,54 @@
+/** The `NodeLock` of an SQLite store: the lock of an empty database beside it, which programs for backups do not open. */
+import { realpathSync } from 'node:fs'
+import { DatabaseSync } from 'node:sqlite'
+import { pathToFileURL } from 'node:url'
+import type { NodeLock } from '../../store.ts'
+import type { OpenMode } from './database.ts'
+
+/** Another node that starts has the lock to itself for a moment. */
+const BUSY_MS = 100
+
+export class LockFile implements NodeLock {
+  readonly lapseMs = 0
+  readonly #store: string
+  #held: DatabaseSync | undefined
+
+  /** `store`: the path of its file. */
+  constructor(store: string) {
+    this.#store = store
+  }
+
+  async hold(): Promise<boolean> {
+    this.#held ??= this.#lock(
+      'rwc',
+      `PRAGMA busy_timeout = ${BUSY_MS}; BEGIN; SELECT * FROM sqlite_schema`,
+    )
+    return this.#held !== undefined
+  }
+
+  /** A node may still hold a file that was removed, so a missing one is not created. */
+  async isFree(): Promise<boolean> {
+    const db = this.#lock('rw', 'PRAGMA journal_mode = MEMORY; BEGIN EXCLUSIVE')
+    db?.close()
+    return db !== undefined
+  }
+
+  close(): void {
+    this.#held?.close()
+    this.#held = undefined
+  }
+
+  #lock(mode: OpenMode, statements: string): DatabaseSync | undefined {
+    let db: DatabaseSync | undefined
+    try {
+      const url = pathToFileURL(`${realpathSync(this.#store)}-lock`)
+      url.searchParams.set('mode', mode)
+      db = new DatabaseSync(url)
+      db.exec(statements)
+      return db
+    } catch {
+      db?.close()
+      return undefined
+    }
+  }
+}
