@@ -32,6 +32,22 @@ const BUILDS: Record<string, { bundled: Files; others: Files; folder?: string }>
     },
     bundled: empty('dist/7.3f2a1b9c.js', 'dist/8.12345678.js', 'dist/9c3f2a1b9c3f2a1b.png'),
   },
+  'webpack with an entry that has no hash, and a page that a server writes': {
+    others: { 'dist/main.js': 'e+"."+{7:"3f2a1b9c"}[e]+".js";self.webpackChunkshop' },
+    bundled: empty('dist/7.3f2a1b9c.js'),
+  },
+  'Vite with such an entry': {
+    others: { 'dist/app.js': 'import(`./assets/chart-Dk29xQ7b.js`)' },
+    bundled: empty('dist/assets/chart-Dk29xQ7b.js'),
+  },
+  'Rollup with chunks in another folder, or with only a hash as their name': {
+    others: PAGE,
+    bundled: {
+      'dist/index-B4f1aZ0c.js': 'import("./chunks/a-abcdefgh.js");import("./CLDdwZDr.js")',
+      'dist/CLDdwZDr.js': '"chunks/b-Dk29xQ7b.css"',
+      ...empty('dist/chunks/a-abcdefgh.js', 'dist/chunks/b-Dk29xQ7b.css'),
+    },
+  },
   'Next.js': {
     folder: '.next/static',
     others: {
@@ -57,17 +73,25 @@ const CHOSEN_NAMES = [
   'env-prodKeys.js',
   'app-DB_CREDS.js',
   'ApiKeys1.js',
+  'auth0Config.js',
+  's3Credentials.js',
+  'i18nSecrets.json',
+  'keys-v2backup.js',
+  'env-k8sProd.js',
+  'oauth2client.json',
   'config.20260101.js',
   'IMG_2041.jpg',
   'passport-JohnDoe1.jpg',
   'users-Backup26.json',
 ]
-const RANDOM_NAMES = ['shop-adminsdk-3f2a1b9c4d.json', 'scan-3f2a1b9c4d.jpg']
+/** Google names the keys of service accounts like this. */
+const KEY_FILE = 'shop-adminsdk-3f2a1b9c4d.json'
+const RANDOM_NAMES = [KEY_FILE, 'scan-3f2a1b9c4d.jpg']
 const ALL_NAMES = [...CHOSEN_NAMES, ...RANDOM_NAMES, 'keys-3f2a1b9c4d.js']
 
 const REFERRERS: Record<string, [path: string, start: string, names: string[]]> = {
   nothing: ['dist/notes.txt', '', ALL_NAMES],
-  'the bundle': ['dist/index-B4f1aZ0c.js', '', CHOSEN_NAMES],
+  'the bundle': ['dist/index-B4f1aZ0c.js', '', [...CHOSEN_NAMES, KEY_FILE]],
   'a page': ['dist/about.html', '', [...CHOSEN_NAMES, ...RANDOM_NAMES]],
   'a manifest': ['dist/asset-manifest.json', '', [...CHOSEN_NAMES, ...RANDOM_NAMES]],
   'a script that a person wrote': ['dist/sw.js', '', [...CHOSEN_NAMES, ...RANDOM_NAMES]],

@@ -20,9 +20,11 @@ const MANIFEST = /(?:manifest|entrypoints)[^/]*\.(?:json|[cm]?js)$/i
 const PAGES_LENGTH_MAX = 64 * 1024 ** 2
 const SERVICE_WORKER =
   /addEventListener\(\s*["'`]install["'`]|\.oninstall\b|precacheAndRoute|__precacheManifest/
+/** An entry may have no hash, and its page may come from a server or another site. */
+const LOADS_CHUNKS = /webpackChunk|webpackJsonp|rspackChunk|\bimport\(["'`]\.\.?\//
 /** The end of a name that references spell as it is. They may encode what stands before it, as in `[id]-3f2a1b9c.js`. */
 const PLAIN_END = /[\w.-]*$/
-const REFERENCE = /%[\dA-F]{2}|(\.\/)?([\w.-]+)/g
+const REFERENCE = /%[\dA-F]{2}|(\.\/(?:[\w.-]+\/)*)?([\w.-]+)/g
 
 /** By path: whether it is named as a module of the bundle, as in `import("./chart-B4f1aZ0c.js")`. */
 type References = ReadonlyMap<string, boolean>
@@ -66,7 +68,8 @@ function bundledIn(
   const isEntry = (path: string): boolean => {
     const look = lookOf(path)
     if (named.has(path) && (isChunk(path) || BUILD_FOLDER.test(path))) return true
-    if (!SCRIPT.test(path) || (look === 'none' && !named.has(path))) return false
+    if (!SCRIPT.test(path)) return false
+    if (look === 'none' && !named.has(path) && !LOADS_CHUNKS.test(read(path))) return false
     // Only a bundler knows the hash of another chunk.
     return [...referencesOf(path)].some(
       ([other, isImport]) => isChunk(other) && (isImport || look !== 'doubtful'),
