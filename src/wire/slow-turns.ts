@@ -5,7 +5,7 @@ export const HUNG_MS = 5_000
 /** This many stuck workers are many. Fewer may be a few customers who wait for one slow service. */
 export const STUCK_WORKERS_MIN = 8
 
-/** The slow turns of one class in one host, since the last report. */
+/** The slow turns of one class in one host, since the last report. Slow work of `waitUntil` brings a report, too, but no figures. */
 export interface SlowTurns {
   readonly class: string
   /** For how long each worker has been in its turn. The longest come first, and there are at most `STUCK_WORKERS_MIN`. */

@@ -59,6 +59,8 @@ export class HungTurns {
   }
 
   watch(worker: OpenWorker, nowMs: number): void {
+    // A move waits for such work, so the node must not take the host for one that keeps its workers.
+    if (worker.background.runningMs(nowMs) >= SLOW_MS) this.#reportOf(worker)
     if (worker.turnMs < SLOW_MS) return
     for (const turn of worker.running.all)
       if (nowMs - turn.startedMs >= SLOW_MS) this.#slow.set(turn, worker)

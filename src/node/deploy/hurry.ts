@@ -163,7 +163,7 @@ export class Hurry {
       if (host.silentMs >= blockedMsMax) host.cutOffAtOnce(why)
       else if (ageMsMin !== undefined) host.tell('cut', { why, ageMsMin })
     }
-    // An application moves when its new copy has loaded, which has its own time limit. So has a slow turn.
+    // An application moves when its new copy has loaded, which has its own time limit. So have a slow turn and work of `waitUntil`.
     if (hosts.all.some(({ isLoadingApplication }) => isLoadingApplication)) this.renew()
     if (!isForced && left.some(({ isSilent, slowTurns }) => isSilent || slowTurns.length > 0))
       this.renew()

@@ -18,7 +18,7 @@ nodes:
   - { id: n2, host: 127.0.0.1, gossip: ${ports[6]}, data: ${ports[7]}, admin: ${ports[2]} }
 `
 /** Each case has its own class, because a node remembers how long the turns of a class take. */
-const CLASSES = ['order', 'stock', 'coupon', 'invoice', 'report', 'parcel']
+const CLASSES = ['order', 'stock', 'coupon', 'invoice', 'report', 'parcel', 'refund']
 const CONFIG = `store: sqlite:${join(fleet.root, 'aries.db')}
 gossip: { preset: lan }
 front: { shards: 1, shedLagMs: 1m, ownerTimeoutMs: 1m, connectTimeoutMs: 1m }
@@ -39,16 +39,21 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { Worker } from 'aries'
 export default class extends Worker {
   async fetch(request) {
-    const file = (what) => '${fleet.root}/' + what + '-${name}-' + this.key
-    if (request.url.endsWith('?pay')) {
-      writeFileSync(file('begun'), '')
-      for (let ms = 0; !existsSync(file('paid')); ms += 100) {
-        if (ms === 14_000) writeFileSync(file('slow'), '')
-        await sleep(100)
-      }
-      this.state.set('paid', true)
-    }
+    if (request.url.endsWith('?pay')) this.save(await this.pay())
+    if (request.url.endsWith('?later'))
+      this.waitUntil(this.pay().then(() => this.workers.get('${name}', this.key).call.save()))
     return new Response('${release}' + (this.state.get('paid') ? ', paid' : ''))
+  }
+  async pay() {
+    const file = (what) => '${fleet.root}/' + what + '-${name}-' + this.key
+    writeFileSync(file('begun'), '')
+    for (let ms = 0; !existsSync(file('paid')); ms += 100) {
+      if (ms === 14_000) writeFileSync(file('slow'), '')
+      await sleep(100)
+    }
+  }
+  save() {
+    this.state.set('paid', true)
   }
 }`
   fleet.write(Object.fromEntries(CLASSES.map((name) => [`${name}.js`, code(name)])))
@@ -109,6 +114,19 @@ await t.test(
     t.equal(await get(web, '/order/a'), 'good, paid')
   },
 )
+
+await t.test('a rollback lets the work of waitUntil finish', async (t) => {
+  write('typo')
+  await fleet.push()
+  await get(web, '/refund/a?later')
+  const rollback = fleet.aries('rollback')
+  await Promise.race([have('slow', ['/refund/a']), rollback])
+  writeFileSync(fileOf('paid', '/refund/a'), '')
+  const { code, stderr } = await rollback
+  t.equal(code, 0)
+  t.notMatch(stderr, 'host process')
+  t.equal(await get(web, '/refund/a'), 'good, paid')
+})
 
 await t.test('an undo lets a slow turn finish', async (t) => {
   await get(web, '/coupon/a')
