@@ -87,6 +87,12 @@ export function addDuration(
   durations[bucket]! += turns
 }
 
+export interface MethodCounts {
+  readonly method: string
+  answers: number
+  refusals: number
+}
+
 /** The turns of one kind, since the last report. */
 export interface Tally extends TurnTotals {
   /** Of the class or task. */
@@ -96,8 +102,10 @@ export interface Tally extends TurnTotals {
   readonly worker?: string
   /** The first error, with its stack. A fault goes before a refusal. */
   error?: string
-  /** The failed calls whose method seems to have thrown by design. Nodes of 0.8.0 omit this field and the next. */
+  /** The failed calls whose method seems to have thrown by design. Nodes of 0.8.0 omit this field and the next two. */
   refusals?: number
+  /** How often each method has answered and refused. */
+  methods?: MethodCounts[]
   /** Counted where the callers run: the errors of these calls that have not made their caller fail. */
   handled?: number
 }

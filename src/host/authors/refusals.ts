@@ -2,6 +2,8 @@
 import { AriesError } from '../../base/errors.ts'
 import type { OutgoingCall } from '../../worker/workers.ts'
 
+/** The first place of a stack is in JavaScript itself, as in `Date.toISOString (<anonymous>)`, or in Node. */
+const BUILT_IN_PLACE = /\(<anonymous>\)|[ (](?:node|wasm):/
 /** JavaScript throws these for faults of the code. */
 const FAULT_NAMES: ReadonlySet<string> = new Set(['TypeError', 'ReferenceError', 'SyntaxError'])
 const PLAIN_NAMES: ReadonlySet<string> = new Set(['Error', 'RangeError'])
@@ -26,6 +28,7 @@ export function refusalIn({ code, cause }: AriesError): 'marked' | 'plain' | und
 
 function kindOfRefusal(error: Error & { code?: unknown }): 'marked' | 'plain' | undefined {
   if ('syscall' in error || FAULT_CODE.test(String(error.code))) return undefined
+  if (BUILT_IN_PLACE.test(/^ +at .*/m.exec(String(error.stack))?.[0] ?? '')) return undefined
   if (error.code !== undefined || Object.keys(error).length > 0) return 'marked'
   const name = error.name === 'Error' ? error.constructor.name : error.name
   if (FAULT_NAMES.has(name)) return undefined

@@ -15,6 +15,7 @@ import { refusalIn, takeFailedCalls } from './refusals.ts'
 
 /** Workers with tallies of their own in one report. The turns of the others are counted together. */
 const WORKERS_MAX = 300
+const METHODS_MAX = 100
 const ERROR_LENGTH_MAX = 2_000
 /** A process counts all turns for this long after the node has asked for it. */
 export const OBSERVED_MS = 3_000
@@ -35,6 +36,8 @@ export interface CountedTurn {
   readonly name: string
   readonly kind: EventKind
   readonly worker?: string
+  /** Of a call. */
+  readonly method?: string | undefined
   readonly ms: number
   /** Undefined: the turn has not failed. */
   readonly error?: AriesError | undefined
@@ -63,7 +66,7 @@ export class TurnCounts {
   /** The classes of which a call has succeeded. */
   readonly #answering = new Set<string>()
 
-  add({ name, kind, worker, ms, error, status = 0, work, phase }: CountedTurn): void {
+  add({ name, kind, worker, method, ms, error, status = 0, work, phase }: CountedTurn): void {
     if (error && NOT_OF_CODE.has(error.code)) {
       // The turn must not count as hanging for ever.
       if (work && this.#overdue.has(work))
@@ -85,6 +88,8 @@ export class TurnCounts {
     const isRefusal =
       kind === 'call' && hasEnded && error !== undefined && this.#isRefusal(name, error)
     if (kind === 'call' && hasEnded && !error) this.#answering.add(name)
+    if (method !== undefined && hasEnded && (isRefusal || !error))
+      countMethod(tally, method, isRefusal ? 'refusals' : 'answers')
     // A call that passes a refusal on is judged by its own caller.
     if (work && hasEnded) this.#countHandled(work, error ? isRefusal : status < 500)
     if (error) {
@@ -133,6 +138,14 @@ export class TurnCounts {
     tallies.set(key, tally)
     return tally
   }
+}
+
+function countMethod(tally: Tally, method: string, end: 'answers' | 'refusals'): void {
+  tally.methods ??= []
+  const known = tally.methods.find((each) => each.method === method)
+  if (known) known[end]++
+  else if (tally.methods.length < METHODS_MAX)
+    tally.methods.push({ method, answers: 0, refusals: 0, [end]: 1 })
 }
 
 /** The message, and the places in the code of authors. */

@@ -514,6 +514,7 @@ export class OpenWorker {
       name: this.id.class,
       kind: mail.kind ?? 'other',
       worker: this.name,
+      method: mail.calls,
       ms,
       error: error && mail.abandoned && isAbort(error) ? undefined : error,
       status,

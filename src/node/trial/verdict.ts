@@ -91,10 +91,7 @@ export class Verdict {
       applications = [],
     } = circumstances
     if (this.#isSurge(reports, isFirstShare, nowMs) || isChanging) this.#warmMs = nowMs + WARM_UP_MS
-    this.#handled.add(
-      reports.flatMap(({ tallies }) => [...tallies.old, ...tallies.new]),
-      nowMs,
-    )
+    this.#handled.add(reports, nowMs)
     for (const side of ['old', 'new'] as const) {
       for (const { node, tallies } of reports)
         for (const tally of tallies[side])

@@ -64,3 +64,21 @@ await t.test('an error with a code is undone if it reaches the clients', async (
   deploying.write('shop.js', shop(`coupon() { throw ${MARKED} }`))
   t.match(await deploy('1h'), { code: 1, stdout: /is undone.*calls of shop.*unknown coupon/s })
 })
+
+await t.test('a method that used to answer is undone if it refuses every call', async (t) => {
+  deploying.write('shop.js', shop('coupon() { return 10 }'))
+  deploying.write('greet.js', price("new Response('no such coupon', { status: 404 })"))
+  t.match(await deploy('0'), { code: 0 })
+  deploying.write('shop.js', shop(`coupon() { throw ${MARKED} }`))
+  t.match(await deploy('40s'), { code: 1, stdout: /is undone.*calls of shop.*unknown coupon/s })
+})
+
+await t.test('an error of JavaScript or Node is a fault, whatever its class', async (t) => {
+  const coupon = `coupon(n) {
+    if (n % 10 === 0) return 10
+    if (n % 3 === 0) return decodeURIComponent('10%')
+    return n % 3 === 1 ? new Date(Number.NaN).toISOString() : structuredClone(() => 10)
+  }`
+  deploying.write('shop.js', shop(coupon))
+  t.match(await deploy('40s'), { code: 1, stdout: /is undone.*calls of shop/s })
+})
