@@ -1,6 +1,9 @@
 /** Where Aries measures the waits, a latency target holds on nearly every seed. */
 import t from 'tap'
 import { distributionsOf } from '../simulator/overload/cases.ts'
+import { Draw, isAccepted } from '../simulator/overload/draw.ts'
+import type { Flow } from '../simulator/overload/run.ts'
+import { oneOf } from '../simulator/overload/sites.ts'
 
 t.setTimeout(600_000)
 
@@ -14,6 +17,8 @@ const SURGES: Readonly<Record<string, number>> = {
   'unequal requests': 0.85,
   'surge in waves': 0.8,
 }
+/** The least mean share that is accepted. Near their capacity, servers are full for seconds after a burst, or by chance. */
+const WITH_ROOM = { 'big customers at 50 to 70 %': 0.995, 'big customers at 70 to 90 %': 0.98 }
 const HARMLESS = ['page of thumbnails', 'burst', 'slow start or pause']
 
 for (const sees of ['reports', 'capacity'] as const) {
@@ -25,6 +30,32 @@ for (const sees of ['reports', 'capacity'] as const) {
     }
     const { mean } = firstOf('flood of exports')
     t.ok(mean >= 0.8, `pages beside a flood of exports: ${mean}`)
+    const meanOf = (name: string) => distributionsOf(name, 1, 60, sees)[0]!.mean
+    for (const [name, least] of Object.entries(WITH_ROOM)) {
+      const accepted = meanOf(name)
+      t.ok(accepted >= least, `${name}: ${accepted}`)
+    }
     for (const name of HARMLESS) t.equal(firstOf(name).mean, 1, `nothing is refused: ${name}`)
   })
 }
+
+t.test('a burst does not cost a steady big customer the slot that it needs', async (t) => {
+  for (const sees of ['reports', 'capacity'] as const) {
+    for (const serviceMs of [200, 600, 900]) {
+      const d = new Draw(1, sees).use(2, serviceMs, 0)
+      d.fronts = 1
+      const every = (gapMs: number, more: Partial<Flow>): Flow[] =>
+        Array.from({ length: 90_000 / gapMs }, (_, i) =>
+          d.flow(0, i * gapMs, 0, { count: 1, ...more }),
+        )
+      const big = { client: () => 'big' }
+      // The big customer needs 1.4 slots, and the others 0.1.
+      const all = d.run([
+        ...every(serviceMs / 1.4, big),
+        ...every(2_000, { width: 4, workMs: () => 50, path: () => '/page', client: oneOf(10) }),
+        d.flow(0, 15_000, 0, { ...big, count: Math.ceil(1.2 * d.capacity) }),
+      ])
+      t.equal(all.filter((one) => !isAccepted(one)).length, 0, `${sees}, ${serviceMs} ms`)
+    }
+  }
+})

@@ -5,6 +5,7 @@
 import { CLASSES, HEAVY } from './client-weights.ts'
 import type { GateEntry } from './gate-entry.ts'
 import { PERIODS_MAX, RankedQueues, rankOf } from './gate-queue.ts'
+import { OfferedLoad } from './offered-load.ts'
 
 /** The wait may take this part of the time that the target leaves, and at least this part of the service. */
 const [SPARE_PART, SERVICE_PART] = [0.15, 0.1]
@@ -14,6 +15,8 @@ const FRESH_PART = 0.2
 const [WAIT_SAMPLES, SERVICE_SAMPLES] = [8, 32]
 /** The long requests that are held back are a flood if there are so many for each slot. */
 const FLOOD_SLOTS = 3
+/** Others can wait for the end of a request that takes this part of the target, so it need not leave them a slot. */
+const BEARABLE_PART = 0.5
 /** A wait, and a request of an ordinary client, count for so many periods. */
 const RECENT_PERIODS = 3
 
@@ -21,6 +24,7 @@ export class KnownQueue {
   /** The requests that it holds back. */
   readonly held = new RankedQueues()
   readonly #targetMs: number
+  readonly #offered = new OfferedLoad()
   #inFlight = 0
   #heavyInFlight = 0
   /** The most requests in flight. */
@@ -102,6 +106,7 @@ export class KnownQueue {
 
   /** Whether a request that comes now may pass. */
   admits(entry: GateEntry, nowMs: number): boolean {
+    this.#offered.add(entry.kind.baseMs, this.#periodMs, nowMs)
     if (entry.clientClass < HEAVY) this.#ordinaryMs = nowMs
     if (this.held.size === 0 && this.#hasDrained(nowMs)) this.#limit = Number.POSITIVE_INFINITY
     return !this.held.hasAny(rankOf(entry)) && this.#hasRoom(entry, nowMs)
@@ -122,14 +127,20 @@ export class KnownQueue {
     return this.held.take((entry) => this.#hasRoom(entry, nowMs))
   }
 
-  /** Long requests of heavy clients wait here, and not ahead of the others. In an overload, they also leave the others one slot. */
+  /** Long requests of heavy clients wait here, and not ahead of the others. In a flood, they also leave the others one slot. */
   #hasRoom({ clientClass, expectedMs }: GateEntry, nowMs: number): boolean {
     if (this.#inFlight + 1 > this.#limit) return false
     const hasOthers =
       this.#hasFewSlots && nowMs - this.#ordinaryMs < RECENT_PERIODS * this.#periodMs
     if (clientClass < HEAVY || expectedMs <= SPARE_PART * this.#targetMs || !hasOthers) return true
-    const isFlood = this.held.size > FLOOD_SLOTS * this.#slots || this.held.isAnyOverloaded
-    return this.#heavyInFlight < Math.max(1, this.#slots - Number(isFlood))
+    const leavesSlot = expectedMs > BEARABLE_PART * this.#targetMs && this.#isFlooded(nowMs)
+    return this.#heavyInFlight < Math.max(1, this.#slots - Number(leavesSlot))
+  }
+
+  /** The requests that are held back are no proof, because the free slot itself may be what keeps them here. */
+  #isFlooded(nowMs: number): boolean {
+    const hasBacklog = this.held.size > FLOOD_SLOTS * this.#slots || this.held.isAnyOverloaded
+    return hasBacklog && this.#offered.exceeds(this.#slots, this.#periodMs, nowMs)
   }
 
   onSent(entry: GateEntry): void {

@@ -1,5 +1,6 @@
 /** The situations in which a latency target must hold, or do no harm. A seed draws their sizes. */
 import type { Random } from '../../../src/base/world.ts'
+import { customersInSurge, customersWithRoom } from './customers.ts'
 import {
   between,
   Draw,
@@ -342,7 +343,16 @@ const CASES: Readonly<Record<string, (draw: Draw) => Scores>> = {
   'long polls beside requests': (d) => d.harmless([d.flow(0.6), d.polls()]),
 }
 
+/** These are about the slots of a known queue. */
+const MEASURED_CASES: typeof CASES = {
+  'big customers at 50 to 70 %': (d) => customersWithRoom(d, 0.5, 0.7),
+  'big customers at 70 to 90 %': (d) => customersWithRoom(d, 0.7, 0.9),
+  'big customers in a surge': customersInSurge,
+}
+const ALL_CASES = { ...CASES, ...MEASURED_CASES }
+
 export const CASE_NAMES = Object.keys(CASES)
+export const MEASURED_CASE_NAMES = Object.keys(MEASURED_CASES)
 
 export interface Distribution {
   readonly score: string
@@ -361,7 +371,7 @@ export function distributionsOf(
   seeds: number,
   sees?: Scene['sees'],
 ): Distribution[] {
-  const all = Array.from({ length: seeds }, (_, i) => CASES[name]!(new Draw(from + i, sees)))
+  const all = Array.from({ length: seeds }, (_, i) => ALL_CASES[name]!(new Draw(from + i, sees)))
   return Object.keys(all[0]!).map((score) => {
     const sorted = Float64Array.from(all, (scores) => Math.min(1, scores[score]!)).sort()
     const mean = sorted.reduce((a, b) => a + b) / seeds

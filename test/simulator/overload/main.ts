@@ -1,7 +1,7 @@
 /** `node test/simulator/overload/main.ts`: prints how well a latency target holds in each simulated situation. */
 import { Command, Option } from 'commander'
 import { countOption } from '../../../loadtest/options.ts'
-import { CASE_NAMES, distributionsOf } from './cases.ts'
+import { CASE_NAMES, distributionsOf, MEASURED_CASE_NAMES } from './cases.ts'
 import type { Scene } from './run.ts'
 
 const program = new Command('node test/simulator/overload/main.ts')
@@ -17,8 +17,9 @@ const program = new Command('node test/simulator/overload/main.ts')
   )
   .parse()
 const { seeds, from, sees } = program.opts<{ seeds: number; from: number; sees?: Scene['sees'] }>()
-const names = CASE_NAMES.filter((name) => name.includes(program.args[0] ?? ''))
-if (names.length === 0) program.error(`there is no such situation: ${CASE_NAMES.join('; ')}`)
+const known = sees ? [...CASE_NAMES, ...MEASURED_CASE_NAMES] : CASE_NAMES
+const names = known.filter((name) => name.includes(program.args[0] ?? ''))
+if (names.length === 0) program.error(`there is no such situation: ${known.join('; ')}`)
 
 console.log(
   '| situation | median, mean and 5th percentile, in % (seeds that reach 90 %) |\n| --- | --- |',
