@@ -562,8 +562,8 @@ export class Host {
     const stats = this.#stats.sample()
     const { outcomes, times: commits } = this.#committer.meter.take()
     outcomes.push(...this.#table.work.sampler.take(this.#deps.clock.nowMs()))
-    const doMostTurnsBlock = this.#table.work.takeBlocking()
-    const samples = { outcomes, commits, doMostTurnsBlock, busyMs: this.#stats.busyMs }
+    const doMostWorkersBlock = this.#table.work.blocking.take()
+    const samples = { outcomes, commits, doMostWorkersBlock, busyMs: this.#stats.busyMs }
     const slowTurns = this.#hung.take(this.#deps.clock.nowMs())
     const unloaded = this.#classes.failed.reasons
     this.#deps.controlLoop.tell('stats', { stats, samples, slowTurns, unloaded })

@@ -87,7 +87,7 @@ export class SickLeave implements Patient {
   }
 
   onSamples(host: HostProcess, samples: HostSamples): void {
-    const { outcomes, commits, doMostTurnsBlock, busyMs = 0 } = samples
+    const { outcomes, commits, doMostWorkersBlock, busyMs = 0 } = samples
     addCommitTimes(this.commitTimes, commits)
     this.#deps.watch.observe(outcomes)
     // The next renewal would show a slow store only after seconds, in which workers would move for balance.
@@ -99,7 +99,7 @@ export class SickLeave implements Patient {
     // One long turn makes other work late without filling the loop.
     const hadLongTurn = busyMs >= LATE_MS_MIN && !this.#mayHaveStoodStill(busyMs)
     // The machine may be at fault if the loop waits for a core, or if all turns wait in synchronous calls, as for a disk.
-    const isHeldByFew = waitShare < WAITING_SHARE * stats.loop && !doMostTurnsBlock
+    const isHeldByFew = waitShare < WAITING_SHARE * stats.loop && !doMostWorkersBlock
     const computes = isFull && stats.cpu >= COMPUTING_CORES_MIN
     if (computes || ((isFull || hadLongTurn) && isHeldByFew)) this.excuse()
   }

@@ -116,23 +116,36 @@ t.test('a worker has brought trouble until its turns have been good for a while'
   t.notOk(woken.hasBroughtTrouble, 'new trouble counts for the node')
 })
 
-t.test(
-  'one long turn is not most turns, although the others wait until the next report',
-  async (t) => {
-    const clock = new VirtualClock()
-    const work = new HostWork()
-    const meter = new WorkerMeter({ clock, work })
-    const report = (...turnsMs: number[]): boolean => {
+/** Returns a function that runs the turns of one report, and says whether most workers have blocked in it. */
+function blockingReports() {
+  const clock = new VirtualClock()
+  const work = new HostWork()
+  const meters = new Map<string, WorkerMeter>()
+  return (turnsMsByWorker: Partial<Record<string, number[]>>): boolean => {
+    for (const [worker, turnsMs = []] of Object.entries(turnsMsByWorker)) {
+      const meter = meters.get(worker) ?? new WorkerMeter({ clock, work })
+      meters.set(worker, meter)
       for (const ms of turnsMs) {
         const startedMs = clock.nowMs()
         clock.runUntil(startedMs + ms)
         meter.ran(startedMs)
       }
-      return work.takeBlocking()
     }
-    const oneWorker = [report(1, 1, 1), report(900), report(1, 1), report(), report(900)]
-    t.same(oneWorker, [false, false, false, false, false])
-    const slowDisk = [report(1, 1, 1, 1, 1), report(900), report(900), report(900)]
-    t.same(slowDisk, [false, false, true, true])
-  },
-)
+    return work.blocking.take()
+  }
+}
+
+t.test('one long turn is not most workers, although the others wait for it', async (t) => {
+  const report = blockingReports()
+  const oneWorker = [{ a: [1], b: [1] }, { c: [900] }, { a: [1, 1] }, {}, { c: [900] }]
+  t.same(oneWorker.map(report), [false, false, false, false, false])
+  const slowDisk = [{ a: [1], b: [1], c: [1] }, { a: [900] }, { b: [900] }, { c: [900] }]
+  t.same(slowDisk.map(report), [false, false, true, true])
+})
+
+t.test('each worker has one vote on whether most workers block', async (t) => {
+  t.notOk(blockingReports()({ busy: [90, 90, 90, 90], a: [1], b: [1] }), 'a busy worker blocks')
+  const alone = [{ a: [1], b: [1] }, { c: [900] }, { c: [900] }, { c: [900] }]
+  t.same(alone.map(blockingReports()), [false, false, false, false], 'in report after report')
+  t.ok(blockingReports()({ busy: [1, 1, 1, 1], a: [90], b: [90] }), 'a busy worker needs no disk')
+})

@@ -113,10 +113,10 @@ t.test('a node tests the store at once when a commit waits for it', async (t) =>
 t.test(
   'a full event loop excuses a node, unless it waits for a core or all turns block',
   async (t) => {
-    const isExcused = (waitShare: number, doMostTurnsBlock: boolean): boolean => {
+    const isExcused = (waitShare: number, doMostWorkersBlock: boolean): boolean => {
       const { scene, leave } = sickNode()
       scene.waitShare = waitShare
-      const samples = { outcomes: [], commits: noCommitTimes(), doMostTurnsBlock }
+      const samples = { outcomes: [], commits: noCommitTimes(), doMostWorkersBlock }
       leave.onSamples({ stats: { loop: 1, cpu: 0.03 } } as never, samples)
       return leave.condition().isExcused
     }
@@ -189,7 +189,7 @@ t.test('a late node confirms its reads with the store, because it may be evicted
 })
 
 t.test('a long turn excuses a node, unless its machine has held the host up', async (t) => {
-  const usual = { busyMs: 900, doMostTurnsBlock: false, waitShare: 0, gapMs: 500, secondsAgo: 1 }
+  const usual = { busyMs: 900, doMostWorkersBlock: false, waitShare: 0, gapMs: 500, secondsAgo: 1 }
   const isExcused = async (unusual: Partial<typeof usual>): Promise<boolean> => {
     const { waitShare, gapMs, secondsAgo, ...turns } = { ...usual, ...unusual }
     const { scene, leave, pass, clock } = sickNode()
@@ -205,7 +205,7 @@ t.test('a long turn excuses a node, unless its machine has held the host up', as
   t.ok(await isExcused({ busyMs: 512 }))
   t.notOk(await isExcused({ busyMs: 511 }), 'shorter turns make no work late')
   t.notOk(await isExcused({ waitShare: 0.4 }), 'the host has mostly waited for a core')
-  t.notOk(await isExcused({ doMostTurnsBlock: true }), 'all turns wait, as for a disk')
+  t.notOk(await isExcused({ doMostWorkersBlock: true }), 'all turns wait, as for a disk')
   t.notOk(await isExcused({ busyMs: 600, gapMs: 600 }), 'the machine has stood still')
   t.notOk(await isExcused({ gapMs: 900, secondsAgo: 0 }), 'the round after the stop is overdue')
   t.ok(await isExcused({ gapMs: 600 }), 'a slightly late round does not explain the turn')

@@ -112,8 +112,8 @@ export interface HostStats {
 export interface HostSamples {
   readonly outcomes: readonly Outcome[]
   readonly commits: CommitTimes
-  /** See `HostWork.takeBlocking`. */
-  readonly doMostTurnsBlock?: boolean
+  /** See `Blocking.take`. */
+  readonly doMostWorkersBlock?: boolean
   /** How long the event loop was busy. A turn that blocks it also delays the report, so all its time is in one report. */
   readonly busyMs?: number
 }

@@ -3,6 +3,7 @@ import { BROUGHT_SHARE, nextBadShare } from '../../../sickness/brought-trouble.t
 import { Sampler } from '../../../sickness/sampler.ts'
 import type { WorkerTraffic } from '../../../wire/rpc.ts'
 import { TurnCounts } from '../../authors/turn-counts.ts'
+import { Blocking, BlockingVote } from './blocking.ts'
 import { LoopRound } from './mailbox.ts'
 
 /** How many peers of a worker are tracked, and how many of them are reported. */
@@ -93,8 +94,6 @@ const MEASURED_EVERY = 32
 const MEASURED_AFTER_MS = 2
 /** And for the start of a worker and its first event, which follow each other at once, and load what it keeps. */
 const MEASURED_FIRST = 2
-/** A turn blocks if its synchronous part takes so long. */
-const BLOCKING_MS = 50
 
 /** What the last host of a worker knew about it, and the next one would have to learn again. */
 export interface Past {
@@ -124,16 +123,7 @@ export class HostWork {
   readonly counts = new TurnCounts()
   #lastTurns = 0
   #lastBusyMs = 0
-  /** The turns that have blocked, less the others. */
-  blockingLead = 0
-
-  /** Whether most turns since the last call have blocked the event loop. */
-  takeBlocking(): boolean {
-    const doMostBlock = this.blockingLead > 0
-    // A long turn is often alone in its report, because the others wait for it. A quick turn of before outweighs it.
-    this.blockingLead = this.blockingLead < 0 ? -1 : 0
-    return doMostBlock
-  }
+  readonly blocking = new Blocking()
 
   /**
    * Divides the process's CPU time since the last call among the workers. What the event loop did not spend in turns
@@ -195,6 +185,7 @@ export class WorkerMeter {
   readonly openedMs: number
   readonly #clock: Clock
   readonly #work: HostWork
+  readonly #vote = new BlockingVote()
   #traffic: Traffic | undefined
   #busyMs = 0
   #last = { turns: 0, ioBytes: 0, busyMs: 0 }
@@ -264,7 +255,7 @@ export class WorkerMeter {
     this.#busyMs += ms
     this.#work.turns++
     this.#work.busyMs += ms
-    this.#work.blockingLead += ms >= BLOCKING_MS ? 1 : -1
+    this.#work.blocking.count(this.#vote, ms)
     if (this.#heapBefore === undefined) return
     // A negative difference means that the garbage collector ran during the turn.
     const grown = this.#work.heapBytes!() - this.#heapBefore
