@@ -34,8 +34,8 @@ export interface Evidence {
   readonly isLasting?: boolean
   /** The member was cut off, and not for the first time: see `CutOffs`. */
   readonly isRepeated?: boolean
-  /** Whether all requests, calls, messages and alarms of a node's workers have failed. Undefined: there were none. */
-  readonly events?: 'failed' | 'served' | undefined
+  /** Whether any request, call, message or alarm of a node's workers has ended well, or all have failed or still run. Undefined: there were none. */
+  readonly events?: 'served' | 'unserved' | undefined
 }
 
 export interface Situation {
@@ -105,7 +105,7 @@ export class Verdict {
 
   /** Workers open, commit and run their timers also on a node where all their events fail. */
   get #isProven(): boolean {
-    return this.#hasDoneWell && this.#events !== 'failed'
+    return this.#hasDoneWell && this.#events !== 'unserved'
   }
 
   #count(evidence: Evidence | undefined, rounds: number): void {

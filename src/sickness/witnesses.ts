@@ -71,7 +71,7 @@ export class OwnWork {
       .flatMap(({ newest }) => newest)
       .filter(({ kind, isIncidental }) => kind !== COMMITS && !isIncidental)
     if (events.length === 0) return undefined
-    return events.every(({ result }) => result === 'failed') ? 'failed' : 'served'
+    return events.some(({ result }) => result === 'done') ? 'served' : 'unserved'
   }
 
   typicalMsOf(name: string): number | undefined {

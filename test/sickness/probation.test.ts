@@ -9,6 +9,7 @@ type Work = Pick<Outcome, 'kind' | 'result' | 'isIncidental'>
 
 const GOOD: Work = { kind: 'turns of room', result: 'done' }
 const FAILED: Work = { ...GOOD, result: 'failed' }
+const OPEN: Work = { ...GOOD, result: 'open' }
 const SPARE = { cores: 1, bytes: 0 }
 const CONDITION: Condition = {
   release: 'same',
@@ -81,6 +82,20 @@ t.test('a front that takes failed messages for good does not hide them', async (
   t.equal(end, 'out')
 })
 
+t.test('an event that runs for a while before it fails has not been served', async (t) => {
+  const [end] = probation((second) => ({
+    work: failsAt(second) ? FAILED : failsAt(second + 0.5) && OPEN,
+  }))
+  t.equal(end, 'out')
+})
+
+t.test('an event whose end is never seen only prolongs a probation', async (t) => {
+  t.same(
+    probation((second) => ({ work: second === 5 && OPEN })),
+    ['well', 120],
+  )
+})
+
 t.test('a probation ends on time if no event fails, or if any event is served', async (t) => {
   const chore: Work = { ...GOOD, isIncidental: true }
   const plans: Record<string, Plan> = {
@@ -91,7 +106,7 @@ t.test('a probation ends on time if no event fails, or if any event is served', 
     }),
     'a retry': (second) => ({ work: second === 5 ? FAILED : second === 6 && GOOD }),
     'a long call': (second) => ({
-      work: second === 5 ? FAILED : second === 6 && { ...GOOD, result: 'open' },
+      work: second === 5 ? FAILED : second === 6 ? OPEN : second === 7 && GOOD,
     }),
   }
   for (const [name, plan] of Object.entries(plans)) t.same(probation(plan), ['well', 30], name)
