@@ -88,7 +88,8 @@ export function nodeParts(
   const gate = new Gate({
     membership: gossip,
     unreportedWorkers,
-    doubtOf: (id, name) => member.sickWatch.checkup.doubtOf(id, world.clock.nowMs(), name),
+    doubtOf: (id, name, workers) =>
+      member.sickWatch.checkup.doubtOf(id, world.clock.nowMs(), name, workers),
     onlyWarns: () => config().sickMembers === 'warn',
     clock: world.clock,
   })

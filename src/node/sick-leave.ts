@@ -136,6 +136,7 @@ export class SickLeave implements Patient {
       coresMax,
       doubt: this.#init.memoryDoubt?.(),
       movable: this.#movable(),
+      workers: this.#deps.open.count,
       work: {
         cores: cores * speed,
         bytes: own?.classes.reduce((sum, each) => sum + each.workers * each.stateBytes, 0) ?? 0,

@@ -3,7 +3,7 @@
  * returns what to send. A member judges only itself; fronts are witnesses for nodes.
  */
 import type { Sickness } from '../gossip/types.ts'
-import { type Finding, joined, wordsFor, worstOf } from './compare.ts'
+import { type Finding, wordsFor, worstOf } from './compare.ts'
 import { CutOffs } from './cut-offs.ts'
 import { WINDOW_MS } from './figures.ts'
 import { Handover } from './handover.ts'
@@ -43,6 +43,8 @@ export interface Condition {
   readonly lacksStore?: boolean
   /** The workers or addresses here that another member could take. */
   readonly movable: number
+  /** All workers here. */
+  readonly workers?: number
   readonly work: Room
   /** The cores that all its processes use, if that is more than its work does. */
   readonly usedCores?: number
@@ -162,11 +164,9 @@ export class Checkup {
     const counts =
       this.#verdict.score > 0 && !condition.isExcused && condition.mustStay === undefined
     const slowness = this.#isCold(nowMs) ? undefined : slownessOfNode(own, ofFronts)
-    const lesser = joined([
-      slowness,
-      condition.doubt === undefined ? undefined : { words: condition.doubt },
-    ])
-    this.#doubt.round({ evidence, own, lesser, hasNewWork: this.#own.isWorking, counts }, nowMs)
+    const { doubt: reason, workers = 0 } = condition
+    const hasNewWork = this.#own.isWorking
+    this.#doubt.round({ evidence, own, slowness, reason, workers, hasNewWork, counts }, nowMs)
     const isSick = this.sickness !== undefined
     const paths = { nodes: this.#others.nodesOnPaths, findings: own, places, isSick }
     const hasWork = !this.#own.isEmpty || evidence.excess !== undefined
@@ -211,12 +211,15 @@ export class Checkup {
     return stays ? `${words}; it stays in service, because ${this.#obstacle}` : words
   }
 
-  /** Why the clients of a node, which may be this one, would fare worse there than at its peers: those of that class, or of any. Undefined: nothing says so. */
-  doubtOf(id: string, nowMs: number, className?: string): string | undefined {
-    if (id === this.#self.id) return wordsFor(this.#doubt.doubt, className)
+  /**
+   * Why the clients of a node, which may be this one, would fare worse there than at its peers: those of that class, or of any.
+   * Undefined: nothing says so, or the node has that many `workers` and asks for one more.
+   */
+  doubtOf(id: string, nowMs: number, className?: string, workers?: number): string | undefined {
+    if (id === this.#self.id) return wordsFor(this.#doubt.doubt, className, workers)
     return this.#lateOthers.has(id)
       ? 'its timers are late'
-      : this.#others.doubtOf(id, nowMs, className)
+      : this.#others.doubtOf(id, nowMs, className, workers)
   }
 
   /** Whether a peer has just said that it is probably sick. A node then tests the store, which may be away for all. */

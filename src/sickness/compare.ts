@@ -51,6 +51,10 @@ export interface Doubt {
   readonly words: string
   /** Absent: of any class. */
   readonly classes?: readonly string[]
+  /** Of slow workers: so long ago, a further worker came that is slow, too. */
+  readonly confirmedAgoMs?: number
+  /** The node takes workers until it has so many, which test the doubt: see `DoubtTest`. */
+  readonly workersMax?: number
 }
 
 /** The first evidence, for the classes of all. */
@@ -58,13 +62,21 @@ export function joined(doubts: readonly (Doubt | undefined)[]): Doubt | undefine
   const all = doubts.filter((doubt) => doubt !== undefined)
   const ofAny = all.find(({ classes }) => classes === undefined)
   if (ofAny || all.length === 0) return ofAny
-  return { words: all[0]!.words, classes: [...new Set(all.flatMap(({ classes }) => classes!))] }
+  const agesMs = all.flatMap(({ confirmedAgoMs }) => confirmedAgoMs ?? [])
+  return {
+    words: all[0]!.words,
+    classes: [...new Set(all.flatMap(({ classes }) => classes!))],
+    ...(agesMs.length > 0 && { confirmedAgoMs: Math.min(...agesMs) }),
+  }
 }
 
+/** `workers`: those that the node has or is about to get. Without them, a test of the doubt makes no exception. */
 export function wordsFor(
   doubt: Doubt | undefined,
   className: string | undefined,
+  workers = Number.POSITIVE_INFINITY,
 ): string | undefined {
+  if (workers < (doubt?.workersMax ?? 0)) return undefined
   const isMeant = className === undefined || (doubt?.classes?.includes(className) ?? true)
   return isMeant ? doubt?.words : undefined
 }
@@ -178,8 +190,16 @@ function slownessOf(
   const peerUnits = sum(peers.map((peer) => sum(peer.units)))
   if (chanceOf(scaled(here, sum(units)), scaled(there, peerUnits)) > SLOW_CHANCE_MAX)
     return undefined
-  const words = `${work} take ${duration(typicalMs)}, against ${duration(peersMs)} ${others}`
-  return { words, classes: work.split(' ').slice(-1) }
+  // A further worker is quick if its time is nearer to that of the peers than to that of the workers here.
+  const quickMs = Math.sqrt(Math.max(SLOW.addedMs, peersMs) * typicalMs)
+  const newcomers = own.noteSlowness()
+  if (newcomers.areWithin(quickMs)) return undefined
+  const confirmedMs = newcomers.lastBeyondMs(quickMs)
+  return {
+    words: `${work} take ${duration(typicalMs)}, against ${duration(peersMs)} ${others}`,
+    classes: work.split(' ').slice(-1),
+    ...(confirmedMs !== undefined && { confirmedAgoMs: Math.round(own.nowMs - confirmedMs) }),
+  }
 }
 
 /** The most severe one. Undefined: there is none. */

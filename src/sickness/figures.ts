@@ -1,4 +1,5 @@
 /** How one kind of work has fared in the last seconds. It counts workers, not requests, so a hot key has one vote. */
+import { Newcomers } from './newcomers.ts'
 import type { Outcome } from './sampler.ts'
 import { Streak } from './streak.ts'
 
@@ -93,6 +94,7 @@ export class Window {
   #rounds: Round[] = []
   #coming: Outcome[] = []
   #figures: OwnFigures | undefined
+  #newcomers: Newcomers | undefined
 
   add(outcome: Outcome): void {
     this.#coming.push(outcome)
@@ -106,6 +108,19 @@ export class Window {
     this.streak.endRound(this.#coming, nowMs)
     this.#coming = []
     this.#figures = undefined
+    if (this.#newcomers && nowMs - this.#newcomers.slowMs > WINDOW_MS) this.#newcomers = undefined
+  }
+
+  /** The time of the newest round. */
+  get nowMs(): number {
+    return this.#rounds.at(-1)?.atMs ?? 0
+  }
+
+  /** Call it once in each round in which the workers are slow. Returns the workers that have come since that began. */
+  noteSlowness(): Newcomers {
+    this.#newcomers ??= new Newcomers(this.#rounds.flatMap(({ units }) => units))
+    this.#newcomers.add(this.newest, this.nowMs)
+    return this.#newcomers
   }
 
   get isEmpty(): boolean {

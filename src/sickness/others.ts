@@ -145,7 +145,7 @@ export class Others {
   }
 
   /** See `Checkup.doubtOf`. */
-  doubtOf(id: string, nowMs: number, className?: string): string | undefined {
+  doubtOf(id: string, nowMs: number, className?: string, workers?: number): string | undefined {
     const heard = this.#heard.get(id)
     if (heard === undefined) return undefined
     // A node that was cut off reports little load, and learns only later that its clients have suffered.
@@ -153,7 +153,7 @@ export class Others {
       return 'its reports were interrupted'
     if (nowMs - heard.atMs >= WINDOW_MS) return undefined
     return (
-      wordsFor(heard.report.doubt, className) ??
+      wordsFor(heard.report.doubt, className, workers) ??
       (heard.report.isSuspect ? 'it may be sick' : undefined)
     )
   }

@@ -64,9 +64,9 @@ export function encodeReport(report: Report): string {
   }
 }
 
-function shortened({ words, classes }: Doubt): Doubt {
+function shortened({ words, classes, ...rest }: Doubt): Doubt {
   const areFew = classes !== undefined && classes.length <= DOUBT_CLASSES_MAX
-  return { words: words.slice(0, DOUBT_LENGTH_MAX), ...(areFew && { classes }) }
+  return { ...rest, words: words.slice(0, DOUBT_LENGTH_MAX), ...(areFew && { classes }) }
 }
 
 /** Undefined: it is malformed. Later releases may add fields. */
@@ -98,6 +98,8 @@ function isFinding({ level, excess, words, slowness }: Finding): boolean {
   return isLevel && Number.isFinite(excess) && typeof words === 'string' && isDoubt(slowness)
 }
 
-function isDoubt({ words, classes = [] }: Doubt = { words: '' }): boolean {
-  return typeof words === 'string' && classes.every((name) => typeof name === 'string')
+function isDoubt(doubt: Doubt = { words: '' }): boolean {
+  const { words, classes = [], confirmedAgoMs = 0, workersMax = 0 } = doubt
+  const areTexts = [words, ...classes].every((text) => typeof text === 'string')
+  return Array.isArray(classes) && areTexts && [confirmedAgoMs, workersMax].every(Number.isFinite)
 }

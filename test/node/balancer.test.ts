@@ -28,11 +28,13 @@ interface Situation {
   readonly other?: (second: number) => Partial<LoadVector>
   readonly isOtherSuspect?: (second: number, className?: string) => boolean
   readonly isPinnedToOther?: boolean
+  /** The other node is in doubt once it has so many workers. Moves succeed then. */
+  readonly otherWorkersMax?: number
   /** Its state in gossip. */
   readonly state?: (second: number) => string
 }
 
-/** Returns the seconds at which moves begin within a minute. Each move fails. */
+/** Returns the seconds at which moves begin within a minute. By default, each move fails. */
 async function movesOf(situation: Situation = {}): Promise<number[]> {
   const {
     isStoreFit = true,
@@ -52,8 +54,9 @@ async function movesOf(situation: Situation = {}): Promise<number[]> {
   })
   const seconds: number[] = []
   const second = (): number => clock.nowMs() / 1_000
-  const move = (): Promise<never> => {
+  const move = (): Promise<void> => {
     seconds.push(second())
+    if (situation.otherWorkersMax !== undefined) return Promise.resolve()
     return Promise.reject(new AriesError('ARIES_E_MOVE_ABORTED', 'the target is silent'))
   }
   const whyNot = (node: string) => (node === 'n2' ? undefined : 'pinned to n2')
@@ -64,8 +67,11 @@ async function movesOf(situation: Situation = {}): Promise<number[]> {
         meta: { hostPorts: [1], incarnation: 1 },
       }),
     },
-    doubtOf: (_: string, className?: string) =>
-      isOtherSuspect?.(second(), className) ? 'it may be sick' : undefined,
+    unreportedWorkers: { count: () => seconds.length },
+    doubtOf(_: string, className: string | undefined, workers: number) {
+      if (workers >= (situation.otherWorkersMax ?? Number.POSITIVE_INFINITY)) return 'it is slow'
+      return isOtherSuspect?.(second(), className) ? 'it may be sick' : undefined
+    },
     onlyWarns: () => false,
     clock,
   } as never)
@@ -73,6 +79,7 @@ async function movesOf(situation: Situation = {}): Promise<number[]> {
     {
       placer: {
         candidates: () => [busy, candidate('n2', other?.(second()))],
+        sentTo: () => undefined,
       },
       gate,
       mover: { move, movingWorkers: () => [], isMoving: () => false },
@@ -125,6 +132,10 @@ t.test('doubt holds back neither another class, nor a worker that must leave', a
   const isOtherSuspect = (_: number, className = 'report'): boolean => className === 'report'
   t.not((await movesOf({ isOtherSuspect })).length, 0)
   t.not((await movesOf({ isOtherSuspect: () => true, isPinnedToOther: true })).length, 0)
+})
+
+t.test('a node that tests its doubt gets one worker, and not a whole batch', async (t) => {
+  t.equal((await movesOf({ otherWorkersMax: 1 })).length, 1)
 })
 
 t.test('a suspect node gets workers only when the suspicion has ended', async (t) => {

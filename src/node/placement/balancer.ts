@@ -203,8 +203,13 @@ export class Balancer {
   }
 
   async #moveInTurn(batch: Batch): Promise<void> {
+    const isWelcome = ({ to, worker }: MoveProposal): boolean =>
+      this.#deps.gate.standingOf(to, parseWorkerId(worker).class, true).grade === 'good'
+    // Moves that were planned for a good node end when it is in doubt. So a node that tests its doubt gets only one worker.
+    const needWelcome = new Set(batch.why === 'rebalance' ? batch.moves.filter(isWelcome) : [])
     for (const move of batch.moves) {
-      const outcome = (await this.#mayGoOn(batch)) ? await this.#move(move, batch.why) : 'failed'
+      const mayGoOn = (await this.#mayGoOn(batch)) && (!needWelcome.has(move) || isWelcome(move))
+      const outcome = mayGoOn ? await this.#move(move, batch.why) : 'failed'
       if (outcome === 'failed') {
         this.#rebalancer.giveUp(batch)
         return

@@ -27,7 +27,11 @@ interface GateDeps {
   readonly membership: Pick<Membership, 'member'>
   readonly unreportedWorkers: Pick<UnreportedWorkers, 'count'>
   /** See `Checkup.doubtOf`. */
-  readonly doubtOf: (node: string, className?: string) => string | undefined
+  readonly doubtOf: (
+    node: string,
+    className: string | undefined,
+    workers: number,
+  ) => string | undefined
   /** Whether `sickMembers` is `warn`. */
   readonly onlyWarns: () => boolean
   readonly clock: Clock
@@ -82,13 +86,19 @@ export class Gate {
   }
 
   #isSick(node: string): boolean {
-    const { meta, load } = this.#deps.membership.member(node)!
+    const { meta } = this.#deps.membership.member(node)!
     if (meta.sickness !== 'returning') return meta.sickness === 'out'
-    return (load?.workers ?? 0) + this.#deps.unreportedWorkers.count(node) >= RETURNING_WORKERS_MAX
+    return this.#workersOf(node) >= RETURNING_WORKERS_MAX
+  }
+
+  #workersOf(node: string): number {
+    const { membership, unreportedWorkers } = this.#deps
+    return (membership.member(node)!.load?.workers ?? 0) + unreportedWorkers.count(node)
   }
 
   #doubtOf(node: string, className: string | undefined): string | undefined {
     const isPaused = this.#deps.clock.nowMs() < (this.#failedTargets.get(node)?.untilMs ?? 0)
-    return this.#deps.doubtOf(node, className) ?? (isPaused ? 'a move to it has failed' : undefined)
+    const doubt = this.#deps.doubtOf(node, className, this.#workersOf(node))
+    return doubt ?? (isPaused ? 'a move to it has failed' : undefined)
   }
 }

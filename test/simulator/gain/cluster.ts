@@ -116,7 +116,8 @@ export class GainCluster {
       .filter((other) => other !== node)
       .map(({ id }) => ({ ...WELL, id, host: id, release: CONDITION.release }))
     node.checkup.observe(node.work.sampler.take(nowMs))
-    const { reports, probe } = node.checkup.round(others, CONDITION, nowMs)
+    const condition = { ...CONDITION, workers: node.workers.size }
+    const { reports, probe } = node.checkup.round(others, condition, nowMs)
     if (probe !== undefined) node.checkup.probed(probe, 1, nowMs)
     for (const [to, report] of reports) this.#node(to).checkup.hear(node.id, report, nowMs)
   }
@@ -145,7 +146,7 @@ export class GainCluster {
   #moveInTurn(from: GainNode, batch: Batch, index: number): void {
     const move = batch.moves[index]
     if (!move) return
-    if (this.#clock.nowMs() > batch.untilMs || from.doubts(batch.to)) {
+    if (this.#clock.nowMs() > batch.untilMs || from.doubts(batch.to, index)) {
       from.rebalancer.giveUp(batch)
       return
     }

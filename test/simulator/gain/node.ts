@@ -119,8 +119,10 @@ export class GainNode {
     })
   }
 
-  doubts(peer: string): boolean {
-    return this.checkup.doubtOf(peer, this.#clock.nowMs()) !== undefined
+  /** `moved`: the workers that a batch has brought there, of which this node may have had no report. */
+  doubts(peer: string, moved = 0): boolean {
+    const workers = (this.heard.get(peer)?.load.workers ?? 0) + (this.sent.get(peer) ?? 0) + moved
+    return this.checkup.doubtOf(peer, this.#clock.nowMs(), undefined, workers) !== undefined
   }
 
   /** Measures the last `REPORT_MS`, and returns the load for the other nodes. */

@@ -16,7 +16,7 @@ export const EXCEPTIONS: Readonly<Record<string, Exceptions>> = {
     patches: [
       [
         'test/simulator/gain/node.ts',
-        'doubtOf(peer, this.#clock.nowMs()) !== undefined',
+        'doubtOf(peer, this.#clock.nowMs(), undefined, workers) !== undefined',
         'isSuspect(peer, this.#clock.nowMs())',
       ],
       [
