@@ -56,15 +56,18 @@ t.test('light workers leave a quota that others fill, and return afterwards', as
   t.ok(workers.size >= 12, `${workers.size} are back`)
 })
 
-t.test('a node that waits for a slow service attracts no workers', async (t) => {
-  const slowService = { fromMs: 20_000, ms: 400 }
-  const situation = threeNodes(MACHINE, 0.6, (i) => (i === 0 ? { slowService } : {}))
-  const { run } = compareWithNone({ ...situation, doClientsWait: true }, 1)
-  t.strictSame(
-    run.cluster.moves.filter(({ to, atMs }) => to === 'n1' && atMs > slowService.fromMs),
-    [],
-  )
-})
+t.test(
+  'a node that waits for a slow service gets only the worker that tests its doubt',
+  async (t) => {
+    const slowService = { fromMs: 20_000, ms: 400 }
+    const situation = threeNodes(MACHINE, 0.6, (i) => (i === 0 ? { slowService } : {}))
+    const { run } = compareWithNone({ ...situation, doClientsWait: true }, 1)
+    const moves = run.cluster.moves.filter(
+      ({ to, atMs }) => to === 'n1' && atMs > slowService.fromMs,
+    )
+    t.ok(moves.length <= 1, `${moves.length} moves`)
+  },
+)
 
 t.test('the clients of unequal nodes gain', async (t) => {
   const situation = threeNodes(MACHINE, 0.5, (i) => ({ speed: [0.5, 1, 1.5][i]! }))
