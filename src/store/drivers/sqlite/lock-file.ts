@@ -26,9 +26,15 @@ export class LockFile implements NodeLock {
     return this.#held !== undefined
   }
 
-  /** A node may still hold a file that was removed, so a missing one is not created. */
+  /**
+   * A node may still hold a file that was removed, so a missing one is not created. A user who may only read the file gets
+   * no exclusive lock and no error, so a write follows, which the close takes back.
+   */
   async isFree(): Promise<boolean> {
-    const db = this.#lock('rw', 'PRAGMA journal_mode = MEMORY; BEGIN EXCLUSIVE')
+    const db = this.#lock(
+      'rw',
+      'PRAGMA journal_mode = MEMORY; BEGIN EXCLUSIVE; PRAGMA user_version = 1',
+    )
     db?.close()
     return db !== undefined
   }
