@@ -10,6 +10,13 @@ export const PUSH_BUGS: readonly Bug[] = [
       '(original, token, terms) => original(token, terms && { ...terms, awaitsFronts: false })',
   },
   {
+    name: 'a release is accepted while the nodes undo its code, because its routes have passed',
+    file: 'cli/deploy/trial.ts',
+    in: 'trialOfPush',
+    instead:
+      '(original, client, plan, watch) => original(client, plan, { ...watch, onUndoing() {} })',
+  },
+  {
     name: 'the ledger forgets which code has migrated states',
     file: 'releases/shared/ledger.ts',
     in: 'begun',

@@ -43,6 +43,8 @@ interface PushWatch {
   readonly say: (text: string) => void
   /** Called again and again while `TrialInfo.awaitsFronts` holds. */
   readonly onAwaitsFronts: () => void
+  /** Called again and again while the nodes undo the code. */
+  readonly onUndoing: () => void
 }
 
 /** Resolves with the exit code: 1 unless the new code is accepted. */
@@ -80,15 +82,15 @@ export async function deployOnTrial(options: ReadOptions, plan: TrialPlan): Prom
 export async function trialOfPush(
   client: AdminClient,
   plan: TrialPlan,
-  { signal, say, onAwaitsFronts }: PushWatch,
+  { signal, ...watch }: PushWatch,
 ): Promise<string | undefined> {
   const { id } = await start(client, plan, () => signal.aborted)
-  const info = await follow(client, id, () => signal.aborted, { say, onAwaitsFronts })
+  const info = await follow(client, id, () => signal.aborted, watch)
   const { finding, lateFinding } = info
   if (lateFinding) return findingText(lateFinding)
   const nodes = info.nodes.filter((node) => !info.lostNodes.includes(node)).join(', ')
   if (!finding) {
-    for (const line of acceptedLines(info, nodes)) say(line)
+    for (const line of acceptedLines(info, nodes)) watch.say(line)
     return undefined
   }
   // The last line is advice about the files on the disks.
@@ -152,7 +154,7 @@ async function follow(
   client: AdminClient,
   id: string,
   isCancelled: () => boolean,
-  { say = remark, onAwaitsFronts }: Partial<PushWatch> = {},
+  { say = remark, onAwaitsFronts, onUndoing }: Partial<PushWatch> = {},
 ): Promise<TrialInfo> {
   let heardMs = performance.now()
   let last = { state: '', atMs: 0 }
@@ -165,6 +167,7 @@ async function follow(
     if (info) {
       heardMs = nowMs
       if (info.awaitsFronts) onAwaitsFronts?.()
+      if (isUndoing(info.stage)) onUndoing?.()
       const state = `${info.stage} ${info.waitsFor}`
       if (state !== last.state || nowMs - last.atMs >= PROGRESS_MS) {
         say(harmless(progressText(info)))

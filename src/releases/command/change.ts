@@ -42,6 +42,8 @@ interface CodeTrial {
   readonly signal: AbortSignal
   /** The code has passed and has migrated states. The nodes wait until the release is accepted, or the trial is cancelled. */
   readonly onAwaitsFronts: () => void
+  /** The nodes take the code back. They go on judging the code while they wait for the fronts. */
+  readonly onUndoing: () => void
 }
 
 /** What the command line lends to a change. */
@@ -366,9 +368,12 @@ export class Change {
     const onAwaitsFronts = (): void => {
       frontTrial ??= tryFronts()
     }
+    const onUndoing = (): void => {
+      if (frontTrial) over.abort()
+    }
     this.#hasServed = true
     const failure = await this.#tools
-      .deploy(nodes[0]!.address, idsOf(nodes), { durationMs, signal, onAwaitsFronts })
+      .deploy(nodes[0]!.address, idsOf(nodes), { durationMs, signal, onAwaitsFronts, onUndoing })
       .finally(() => {
         over.abort()
         return frontTrial

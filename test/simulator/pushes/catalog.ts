@@ -3,8 +3,8 @@ import type { Config } from '../../../src/config/schema.ts'
 
 export const CLASS = 'cart'
 
-/** `start` and `migrate` fail in every worker. `host` and `pool` crash these processes during a trial. */
-export type CodeFault = 'start' | 'migrate' | 'host' | 'pool'
+/** `start` and `migrate` fail in every worker. `host` and `pool` crash these processes during a trial, `late` a pool once a front has the new routes. */
+export type CodeFault = 'start' | 'migrate' | 'host' | 'pool' | 'late'
 
 export interface Release {
   readonly name: string

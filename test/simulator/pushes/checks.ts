@@ -5,7 +5,7 @@
  * - P2: at rest, each node has code that reads the state of every worker.
  * - P3: a further push succeeds.
  * - P4: a command that names an outcome is right.
- * - P5: routes that fail their trial are not accepted.
+ * - P5: routes and code that fail their trial are not accepted.
  * - P6: without faults, no page is newer than a task, and no task is newer than a worker.
  * - P7: no process loses the folder of its release.
  */
@@ -54,18 +54,23 @@ export function checkLedgers(world: PushWorld): void {
 }
 
 /** P4. Each release is pushed once. */
-export function checkOutcome({ violate }: PushWorld, command: Command, ledger: Ledger): void {
+export function checkOutcome(world: PushWorld, command: Command, ledger: Ledger): void {
+  const { violate, migrators } = world
   const { order, result } = command
   const told = /^release \w+ is (accepted|refused|undone|stopped)/.exec(result?.text ?? '')?.[1]
   if (order.release === undefined || told === undefined) return
   if (wasAccepted(ledger, order.release) !== (told === 'accepted'))
     violate(`P4 the push of ${Number(order.release)} has said "${told}", unlike the ledger`)
+  if (migrators.has(order.release) && (told === 'refused' || told === 'undone'))
+    violate(`P4 the push of ${Number(order.release)} has said "${told}", but has migrated states`)
 }
 
 /** P5. */
-export function checkRoutes(world: PushWorld, { order }: Command, ledger: Ledger): void {
-  const { release, trialMs, isForced } = order
-  if (release === undefined || trialMs === 0 || isForced) return
+export function checkTrial(world: PushWorld, { order, result }: Command, ledger: Ledger): void {
+  const { release, trialMs } = order
+  if (release === undefined || trialMs === 0) return
+  if (wasAccepted(ledger, release) && /the new code is (undone|stopped)/.test(result?.text ?? ''))
+    world.violate(`P5 ${Number(release)} is accepted, although the nodes have undone its code`)
   const { before } = ledger.kept.find((each) => each.release === release) ?? {}
   const areBad = (name: string): boolean => world.catalog.get(name).hasBadRoutes
   if (before !== undefined && areBad(release) && !areBad(before))
@@ -78,7 +83,9 @@ export function checkOrder(world: PushWorld): void {
   const nodes = members.flatMap(({ node }) => node ?? [])
   const pages = members
     .filter(({ node }) => !node)
-    .map(({ config }) => world.catalog.get(config!.release).code)
+    .map(({ config }) => world.catalog.get(config!.release))
+    // Its pool crashes under the new pages.
+    .flatMap(({ code, fault }) => (fault === 'late' ? [] : code))
   const tasks = nodes.flatMap(({ servingPools }) => servingPools.map(({ release }) => release.code))
   const workers = nodes.flatMap((node) => [...node.workers.all()].map(({ host }) => host.release))
   if (Math.max(...pages) > Math.min(...tasks)) world.violate('P6 a page is newer than a task')

@@ -21,9 +21,20 @@ export const FAULTS = [
   'Ctrl-C',
   'outage of the store',
   'restored store',
+  'lost ledger',
 ] as const
 
 export type Fault = (typeof FAULTS)[number]
+
+/** These faults keep no front from a release. */
+export const SPARE_FRONTS: ReadonlySet<Fault> = new Set([
+  'missing secret',
+  'killed command',
+  'Ctrl-C',
+  'outage of the store',
+  'restored store',
+  'lost ledger',
+])
 
 export class Faults {
   readonly struck = new Set<Fault>()
@@ -86,6 +97,10 @@ export class Faults {
         // The manual has the operator stop all nodes first.
         this.#crash(machines.filter(({ role }) => role === 'node'))
         Object.assign(store, structuredClone(this.#backup))
+      },
+      // As in a failover to a replica that lags. The nodes go on.
+      'lost ledger': () => {
+        store.ledger = this.#backup.ledger
       },
     }
     strikes[fault]()

@@ -137,7 +137,13 @@ export class Node {
     const isBad = (fault: string) => (each: Process) =>
       each.release.fault === fault && each.generation > hosts.generation
     const host = hosts.all.filter(isBad('host')).find((each) => workers.openIn(each).length > 0)
-    const pool = this.announced.trialPool && pools.all.find(isBad('pool'))
+    const hasRoutes = (each: Process): boolean =>
+      [...this.#world.machines.values()].some(
+        ({ role, member }) => role === 'front' && member?.config?.release === each.release.name,
+      )
+    const pool =
+      this.announced.trialPool &&
+      (pools.all.find(isBad('pool')) ?? pools.all.filter(isBad('late')).find(hasRoutes))
     ;(host ?? pool)?.crash()
   }
 }

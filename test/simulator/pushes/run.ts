@@ -11,13 +11,13 @@ import {
   checkLedgers,
   checkOrder,
   checkOutcome,
-  checkRoutes,
+  checkTrial,
   hasRunnableCode,
   membersOf,
   whyNotAtRest,
 } from './checks.ts'
 import { Command, type Order } from './commands.ts'
-import { FAULTS, type Fault, Faults } from './faults.ts'
+import { FAULTS, type Fault, Faults, SPARE_FRONTS } from './faults.ts'
 import { Machine } from './machine.ts'
 import type { Member } from './member.ts'
 import { Network } from './network.ts'
@@ -71,6 +71,7 @@ export class PushRun {
       catalog: new Catalog(),
       machines: new Map(),
       store: { ledger: undefined, workers: new Map() },
+      migrators: new Set(),
       say,
       violate,
     }
@@ -145,7 +146,7 @@ export class PushRun {
     const last = catalog.last!
     const hasNewCode = random.next() < 0.8
     if (hasNewCode && random.next() < 0.5) this.#version++
-    const faults: CodeFault[] = ['start', 'migrate', 'host', 'pool']
+    const faults: CodeFault[] = ['start', 'migrate', 'host', 'pool', 'late']
     const fault = random.next() < 0.25 ? this.#choose(faults) : undefined
     const hasNewRoutes = last.hasBadRoutes || !hasNewCode || random.next() < 0.5
     return catalog.add({
@@ -199,7 +200,7 @@ export class PushRun {
     for (const command of this.#commands) {
       checkOutcome(world, command, ledger)
       // A front that has missed a release, or has just started, has another past to compare with.
-      if (struck.size === 0) checkRoutes(world, command, ledger)
+      if ([...struck].every((fault) => SPARE_FRONTS.has(fault))) checkTrial(world, command, ledger)
     }
     if (hasRunnableCode(world)) await this.#openEverywhere()
   }

@@ -141,6 +141,7 @@ export class Workers {
         throw new AriesError('ARIES_E_CLASS_OLDER', `its state has version ${stored.version}`)
       if (stored && stored.version < version) {
         host!.mustMigrate()
+        if (fault !== 'start') this.#world.migrators.add(name)
         this.#world.say(`${this.#node} migrates ${id.key} to ${version} with ${Number(name)}`)
       }
       // A worker that does not start writes nothing.

@@ -26,6 +26,8 @@ export interface PushWorld {
   /** Fronts first. Each has one member, of the same name. */
   readonly machines: Map<string, Machine>
   readonly store: { ledger: string | undefined; workers: Map<string, StoredWorker> }
+  /** The releases whose code has migrated a state. */
+  readonly migrators: Set<string>
   readonly say: (text: string) => void
   readonly violate: (text: string) => void
 }
