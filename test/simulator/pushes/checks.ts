@@ -12,21 +12,22 @@
 import { isDeepStrictEqual } from 'node:util'
 import { type Ledger, outcomeWithoutCommand } from '../../../src/releases/shared/ledger.ts'
 import type { Command } from './commands.ts'
+import type { Machine } from './machine.ts'
 import type { Member } from './member.ts'
 import type { PushWorld } from './world.ts'
 
-export function membersOf({ machines }: PushWorld): Member[] {
+export function membersOf({ machines }: PushWorld<Machine>): Member[] {
   return [...machines.values()].flatMap(({ member }) => (member?.config ? [member] : []))
 }
 
 /** Code that no worker can get may be accepted while no worker is open. A node that has workers then keeps its own code, and says so. */
-export function hasRunnableCode(world: PushWorld): boolean {
+export function hasRunnableCode(world: PushWorld<Machine>): boolean {
   const { fault } = world.catalog.get(membersOf(world)[0]!.follower.ledger.accepted)
   return fault !== 'start' && fault !== 'migrate'
 }
 
 /** P1. Undefined: it holds. */
-export function whyNotAtRest(world: PushWorld): string | undefined {
+export function whyNotAtRest(world: PushWorld<Machine>): string | undefined {
   const { catalog, machines } = world
   const members = membersOf(world)
   if (members.length < machines.size) return 'a member does not start'
@@ -47,14 +48,14 @@ export function whyNotAtRest(world: PushWorld): string | undefined {
 }
 
 /** P1. Copies of one version must be equal. */
-export function checkLedgers(world: PushWorld): void {
+export function checkLedgers(world: PushWorld<Machine>): void {
   const [first, ...others] = membersOf(world).map(({ follower }) => plain(follower.ledger))
   if (others.some((each) => !isDeepStrictEqual(each, first)))
     world.violate('P1 the members have different ledgers of one version')
 }
 
 /** P4. Each release is pushed once. */
-export function checkOutcome(world: PushWorld, command: Command, ledger: Ledger): void {
+export function checkOutcome(world: PushWorld<Machine>, command: Command, ledger: Ledger): void {
   const { violate, migrators } = world
   const { order, result } = command
   const told = /^release \w+ is (accepted|refused|undone|stopped)/.exec(result?.text ?? '')?.[1]
@@ -66,7 +67,11 @@ export function checkOutcome(world: PushWorld, command: Command, ledger: Ledger)
 }
 
 /** P5. */
-export function checkTrial(world: PushWorld, { order, result }: Command, ledger: Ledger): void {
+export function checkTrial(
+  world: PushWorld<Machine>,
+  { order, result }: Command,
+  ledger: Ledger,
+): void {
   const { release, trialMs } = order
   if (release === undefined || trialMs === 0) return
   if (wasAccepted(ledger, release) && /the new code is (undone|stopped)/.test(result?.text ?? ''))
@@ -78,7 +83,7 @@ export function checkTrial(world: PushWorld, { order, result }: Command, ledger:
 }
 
 /** P6. */
-export function checkOrder(world: PushWorld): void {
+export function checkOrder(world: PushWorld<Machine>): void {
   const members = membersOf(world)
   const nodes = members.flatMap(({ node }) => node ?? [])
   const pages = members
@@ -94,7 +99,7 @@ export function checkOrder(world: PushWorld): void {
 }
 
 /** P7. */
-export function checkFolders(world: PushWorld): void {
+export function checkFolders(world: PushWorld<Machine>): void {
   for (const { id, machine, config, node } of membersOf(world)) {
     const lost = [config!.release!, ...(node?.code().inUse ?? [])].find(
       (release) => !machine.disk.has(release),

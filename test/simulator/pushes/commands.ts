@@ -7,6 +7,7 @@ import { deployTools } from '../../../src/cli/deploy/push-deploys.ts'
 import { change, type Output, rollback } from '../../../src/releases/command/commands.ts'
 import { answerStep } from '../../../src/releases/machine/answers.ts'
 import { VirtualProcess } from '../runtime/process.ts'
+import type { Machine } from './machine.ts'
 import { KEYS, type PushWorld } from './world.ts'
 
 /** A command that another has replaced needs this time to print its error. */
@@ -28,7 +29,7 @@ export class Command {
   result: { readonly isOk: boolean; readonly text: string } | undefined
   readonly #cancelling = new AbortController()
 
-  constructor(world: PushWorld, name: string, order: Order) {
+  constructor(world: PushWorld<Machine>, name: string, order: Order) {
     this.order = order
     this.process = new VirtualProcess(world.clock, name, name)
     const say = (line: string): void => world.say(`${name}: ${line}`)
@@ -50,7 +51,7 @@ export class Command {
     this.process.run(() => this.#cancelling.abort())
   }
 
-  #run({ network, machines }: PushWorld, say: (line: string) => void): Promise<Output> {
+  #run({ network, machines }: PushWorld<Machine>, say: (line: string) => void): Promise<Output> {
     const { release, trialMs, isForced, admin } = this.order
     const { signal } = this.#cancelling
     const clientAt = (address: string) => ({
@@ -78,7 +79,7 @@ interface StepRequest {
 }
 
 /** Takes the place of `Agent.request` in a `StepClient`. */
-export async function requestStep({ network, machines }: PushWorld, request: StepRequest) {
+export async function requestStep({ network, machines }: PushWorld<Machine>, request: StepRequest) {
   const { origin, path: url, body, headersTimeout } = request
   const id = idOf(origin)
   const answer = async (): Promise<[number, string]> => {

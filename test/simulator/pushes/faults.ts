@@ -38,13 +38,13 @@ export const SPARE_FRONTS: ReadonlySet<Fault> = new Set([
 
 export class Faults {
   readonly struck = new Set<Fault>()
-  readonly #world: PushWorld
+  readonly #world: PushWorld<Machine>
   readonly #commands: readonly Command[]
   readonly #repairs = new Set<() => void>()
   #store: VirtualProcess | undefined
   #backup: PushWorld['store']
 
-  constructor(world: PushWorld, commands: readonly Command[]) {
+  constructor(world: PushWorld<Machine>, commands: readonly Command[]) {
     this.#world = world
     this.#commands = commands
     this.#backup = structuredClone(world.store)

@@ -13,10 +13,10 @@ export class Machine {
   lacksSecret = false
   /** Undefined: its member serves. */
   downSinceMs: number | undefined = Number.NEGATIVE_INFINITY
-  readonly #world: PushWorld
+  readonly #world: PushWorld<Machine>
   #boots = 0
 
-  constructor(world: PushWorld, id: string, role: Machine['role']) {
+  constructor(world: PushWorld<Machine>, id: string, role: Machine['role']) {
     this.#world = world
     this.id = id
     this.role = role

@@ -6,8 +6,7 @@ import type { Config } from '../../../src/config/schema.ts'
 import { Follower } from '../../../src/releases/machine/follower.ts'
 import type { Ledger } from '../../../src/releases/shared/ledger.ts'
 import type { VirtualProcess } from '../runtime/process.ts'
-import { loaderOf } from './disk.ts'
-import type { Machine } from './machine.ts'
+import { type Disk, loaderOf } from './disk.ts'
 import { Node } from './node.ts'
 import { KEYS, type PushWorld } from './world.ts'
 
@@ -19,9 +18,19 @@ const CALL_TIMEOUT_MS = 10_000
 // biome-ignore lint/suspicious/noExplicitAny: each call has other parameters
 type Params = any
 
+/** See `Machine`. */
+interface Home {
+  readonly id: string
+  readonly role: 'front' | 'node'
+  readonly disk: Disk
+  readonly member: Member | undefined
+  readonly lacksSecret: boolean
+  downSinceMs: number | undefined
+}
+
 export class Member {
   readonly id: string
-  readonly machine: Machine
+  readonly machine: Home
   readonly process: VirtualProcess
   readonly boot: number
   readonly follower: Follower
@@ -37,12 +46,12 @@ export class Member {
         timeoutMs,
       ),
   }
-  readonly #world: PushWorld
+  readonly #world: PushWorld<Home>
   readonly #counts = { requests: 0, errors: 0, slow: 0 }
   #refreshes: Promise<unknown> = Promise.resolve()
   #refusal: string | undefined
 
-  constructor(world: PushWorld, machine: Machine, process: VirtualProcess, boot: number) {
+  constructor(world: PushWorld<Home>, machine: Home, process: VirtualProcess, boot: number) {
     const { id, role, disk } = machine
     this.#world = world
     this.id = id

@@ -1,6 +1,7 @@
 /** The production deploys and trials of a node, on models of its processes and workers. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { realWorld } from '../../../src/base/world.ts'
+import type { Config } from '../../../src/config/schema.ts'
 import type { TrialPool } from '../../../src/gossip/types.ts'
 import type { NodeCode } from '../../../src/member/release-follower.ts'
 import { Deploy } from '../../../src/node/deploy/deploy.ts'
@@ -9,11 +10,25 @@ import { SlowTurnHistory } from '../../../src/node/deploy/hanging.ts'
 import { NewerCode } from '../../../src/node/deploy/newer-code.ts'
 import { GenerationReleases } from '../../../src/node/processes/generation-releases.ts'
 import { Trials } from '../../../src/node/trial/trials.ts'
+import type { Follower } from '../../../src/releases/machine/follower.ts'
 import type { Release } from './catalog.ts'
-import type { Member } from './member.ts'
+import type { Disk } from './disk.ts'
 import { Hosts, Pools, type Process } from './processes.ts'
 import { Workers } from './workers.ts'
 import type { PushWorld } from './world.ts'
+
+/** What a node needs of its member. */
+interface Member {
+  readonly id: string
+  readonly boot: number
+  readonly config: Config | undefined
+  readonly follower: Follower
+  readonly machine: { readonly disk: Disk; readonly lacksSecret: boolean }
+  readonly peers: unknown
+  readonly log: unknown
+  gossiped(): unknown
+  refresh(): Promise<void>
+}
 
 export class Node {
   readonly hosts: Hosts

@@ -37,7 +37,7 @@ const AIMED_LINES_MAX = 30
 const TRACE_LINES = 150
 
 export class PushRun {
-  readonly world: PushWorld
+  readonly world: PushWorld<Machine>
   readonly #trace = new Trace(TRACE_LINES)
   readonly #violations: string[] = []
   readonly #commands: Command[] = []
@@ -64,7 +64,7 @@ export class PushRun {
       this.#trace.keep()
       this.#violations.push(`${text} (at ${Math.round(clock.nowMs())} ms)`)
     }
-    const world: PushWorld = {
+    const world: PushWorld<Machine> = {
       clock,
       random,
       network: new Network(clock, random),

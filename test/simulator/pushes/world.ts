@@ -2,8 +2,8 @@
 import type { WorkerId } from '../../../src/base/identity.ts'
 import type { VirtualClock } from '../../../src/base/virtual-clock.ts'
 import type { Random } from '../../../src/base/world.ts'
+import type { Config } from '../../../src/config/schema.ts'
 import type { Catalog } from './catalog.ts'
-import type { Machine } from './machine.ts'
 import type { Network } from './network.ts'
 
 export const STORE = 'store'
@@ -18,7 +18,14 @@ export interface StoredWorker {
   incarnation: number
 }
 
-export interface PushWorld {
+/** What the parts of a member know of the machines. */
+interface KnownMachine {
+  readonly id: string
+  readonly role: 'front' | 'node'
+  readonly member: { readonly boot: number; readonly config: Config | undefined } | undefined
+}
+
+export interface PushWorld<Machine = KnownMachine> {
   readonly clock: VirtualClock
   readonly random: Random
   readonly network: Network
