@@ -2,6 +2,7 @@
 import type { IncomingMessage } from 'node:http'
 import type { Readable } from 'node:stream'
 import { AriesError } from '../base/errors.ts'
+import type { DeadlineOrder } from '../base/finish-time.ts'
 import { formatWorkerId } from '../base/identity.ts'
 import type { KeyRing } from '../config/key-ring.ts'
 import { upstreamsNamed } from '../config/upstream-names.ts'
@@ -56,6 +57,8 @@ export interface HandlerDeps {
   readonly replace?: () => Promise<number>
   /** Only on a front: adds responses that a replaced process has cut to its metrics. */
   readonly countCutResponses?: (count: number) => void
+  /** Only on a front: see `FinishTime.order`. */
+  readonly setDeadline?: (order: DeadlineOrder) => void
   /** Only on a front. Undefined: it shares no virtual addresses. */
   readonly addresses?: () =>
     | {
@@ -90,6 +93,7 @@ export function handlersOf(
     overview,
     replace,
     countCutResponses,
+    setDeadline,
     addresses,
     refreshStatus,
     checkCode,
@@ -192,6 +196,11 @@ export function handlersOf(
     countCutResponses: ({ id, count }) => {
       if (!countCutResponses || id !== view.self.id) refuse(`"${id}" is not this front`)
       countCutResponses(count)
+      return {}
+    },
+    frontDeadline: ({ id, ...order }) => {
+      if (!setDeadline || id !== view.self.id) refuse(`"${id}" is not this front`)
+      setDeadline(order)
       return {}
     },
     restartFront: async ({ id }) => {

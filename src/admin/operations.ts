@@ -44,6 +44,7 @@ import {
   type Place,
 } from './operation.ts'
 import {
+  deadlineOrder,
   limitIn,
   logQuery,
   outputQuery,
@@ -55,7 +56,7 @@ import {
   workersQuery,
 } from './queries.ts'
 import type { RequestDetail } from './request-detail.ts'
-import { jobsText, moveText, schedulesText } from './text.ts'
+import { jobsText, schedulesText } from './text.ts'
 import type { UpstreamInfo } from './upstream-info.ts'
 
 const PAGE_WORKERS = 100
@@ -250,12 +251,6 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
     }),
     timeoutMs: 80_000,
     awaitsResponses: true,
-    command: {
-      summary: 'move a worker to another node while it serves',
-      params: { to: ['<node>', 'id of the target node'] },
-      example: 'aries move counter/a n3',
-      text: moveText,
-    },
   }),
   freeze: operation({
     http: 'POST /api/workers/{class}/{key}/freeze',
@@ -508,6 +503,24 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
     does: 'Counts the responses that deploys, moves and stops have cut, and those that old processes still finish. `aborted` has the turns and host processes that rollbacks, undos and forced pushes have ended.',
     answers: answer<readonly ResponsesInfo[]>('The counts of each node.'),
     errors: [],
+  }),
+  deadline: operation({
+    http: 'POST /api/nodes/{id}/deadline',
+    place: 'named-node',
+    does: 'Carries out `--finish-timeout`: the waits for running work on this node end in `leftMs`. That holds for the waits that run now, and for those that begin in the next 10 s. Repeat the request with the same `command` to extend those 10 s, and add `"isOver":true` to end them. With `"worker":"chat/anna"`, only that worker is affected.',
+    answers: answer<Empty>('An empty object.'),
+    body: '{"command":"any-unique-text","leftMs":30000}',
+    errors: onNode,
+    params: ({ body }) => deadlineOrder(body),
+  }),
+  frontDeadline: operation({
+    http: 'POST /api/fronts/{id}/deadline',
+    place: 'member',
+    does: 'Sets the same deadline for the waits of this front and of its replaced processes. Available only on the admin port of that front.',
+    answers: answer<Empty>('An empty object.'),
+    body: '{"command":"any-unique-text","leftMs":30000}',
+    errors: ['ARIES_E_BAD_REQUEST'],
+    params: ({ body }) => deadlineOrder(body),
   }),
   forceDrain: operation({
     http: 'POST /api/nodes/{id}/force-drain',

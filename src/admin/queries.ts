@@ -1,6 +1,8 @@
 /** Checks the parameters of requests to the admin API. Each function throws `ARIES_E_BAD_REQUEST`. */
+
 import { AriesError } from '../base/errors.ts'
-import { formatWorkerId, isClassName, parseWorkerId } from '../base/identity.ts'
+import { type DeadlineOrder, FINISH_TIMEOUT_MS_MAX } from '../base/finish-time.ts'
+import { formatWorkerId, isClassName, parseWorkerId, type WorkerId } from '../base/identity.ts'
 import { LINES_LIMIT_MAX, type PrintedQuery } from '../wire/printed.ts'
 import {
   COMPARE,
@@ -14,6 +16,7 @@ import type { StateQuery, StoredQuery } from '../wire/stored.ts'
 
 const WORKERS_LIMIT = 1_000
 const LINES_LIMIT = 1_000
+const COMMAND_LENGTH_MAX = 64
 /** Maximum size of a state that is read for display. */
 const STATE_BYTES_MAX = 67_108_864
 
@@ -98,6 +101,27 @@ export function outputQuery(query: URLSearchParams): { from: number; follow: str
 
 export function textOf(value: unknown, refusal: string): string {
   return typeof value === 'string' && value !== '' ? value : refuse(refusal)
+}
+
+export function deadlineOrder(body: Partial<Record<keyof DeadlineOrder, unknown>>): DeadlineOrder {
+  const { command, leftMs, worker, isOver } = body
+  if (typeof command !== 'string' || command === '' || command.length > COMMAND_LENGTH_MAX)
+    refuse(`command must be a text of 1 to ${COMMAND_LENGTH_MAX} characters`)
+  const refusal = `leftMs must be a whole number from 0 to ${FINISH_TIMEOUT_MS_MAX}`
+  return {
+    command,
+    leftMs: wholeNumberOf(leftMs, refusal, FINISH_TIMEOUT_MS_MAX),
+    ...(worker !== undefined && { worker: formatWorkerId(workerOf(worker)) }),
+    ...(isOver === true && { isOver }),
+  }
+}
+
+function workerOf(value: unknown): WorkerId {
+  try {
+    return parseWorkerId(value as string)
+  } catch {
+    return refuse('worker must be a class and a key: {"worker":"chat/anna"}')
+  }
 }
 
 export function wholeNumberOf(

@@ -7,6 +7,7 @@ import type { CommandParam, Operation } from '../admin/operation.ts'
 import { OPERATION_ROWS, OPERATIONS, type OperationName } from '../admin/operations.ts'
 import { parseAddress } from '../base/address.ts'
 import { AriesError } from '../base/errors.ts'
+import { FINISH_TIMEOUT_MS_MAX } from '../base/finish-time.ts'
 import { formatWorkerId, parseWorkerId, type WorkerId } from '../base/identity.ts'
 import { VERSION } from '../base/version.ts'
 import { formatQuantity, quantityForms, readQuantity, type Unit } from '../config/text/units.ts'
@@ -105,6 +106,10 @@ const ADVERTISE = new Option(
   '--advertise <address>',
   'IP address at which other members reach this one, in place of the host in the cluster file',
 ).env('ARIES_ADVERTISE')
+const FINISH_TIMEOUT = new Option(
+  '--finish-timeout <duration>',
+  'cut the responses and end the old processes that still run after this time, also those of earlier commands; 0: now (default: finishTimeoutMs)',
+).argParser(durationOption(FINISH_TIMEOUT_MS_MAX))
 const JSON_OPTION = new Option('--json', 'print JSON, including errors')
 
 function addRunning(program: AriesCommand): void {
@@ -298,7 +303,12 @@ order, / filters (enter keeps the filter, escape clears it), space pauses. Shows
 }
 
 function addChanging(program: AriesCommand): void {
-  addPlain(program, 'move')
+  reading(program, 'move', 'move a worker to another node while it serves')
+    .addArgument(workerArgument())
+    .argument('<node>', 'id of the target node')
+    .addOption(FINISH_TIMEOUT)
+    .example('aries move counter/a n3')
+    .runs(async () => (await import('./move.ts')).move)
   addPlain(program, 'freeze')
   addPlain(program, 'thaw')
   reading(program, 'delete', 'delete a worker with its state')
@@ -328,11 +338,12 @@ request begins a new worker. To keep the state, run \`aries checkpoint\` first.`
     .option(
       '--trial <duration>',
       'judge the release by real traffic for this long; 0: no trial (default: deploy.trialMs, or 30s if that is not set)',
-      trialOption,
+      durationOption(TRIAL_MS_MAX),
     )
     .option('--yes', 'do not ask before a route or listener with traffic is removed')
     .option('--force', FORCE_HELP)
     .option('--list-kept', 'name the deleted files that stay public for open pages')
+    .addOption(FINISH_TIMEOUT)
     .notes(`
 Every member receives and checks the release. If one objects, or the release fails its trial, the cluster
 keeps the release that it has. Ctrl-C undoes the push. Machines opt in: see docs/reference/releases.md.
@@ -347,6 +358,7 @@ With --force --trial 0, all nodes switch at once, and running turns get 5 s.`)
     .option('--yes', 'do not ask before a route or listener with traffic is removed')
     .option('--force', FORCE_HELP)
     .option('--list-kept', 'name the deleted files that stay public for open pages')
+    .addOption(FINISH_TIMEOUT)
     .notes(`
 The machines have the last ten accepted releases. A rollback has no trial, and keeps the cluster file.
 All nodes switch at once. Slow turns finish, unless their class hangs. With --force, they get 5 s.`)
@@ -357,7 +369,7 @@ All nodes switch at once. Slow turns finish, unless their class hangs. With --fo
     .option(
       '--trial <duration>',
       'judge the new code by real traffic for this long, and undo it if it is worse; 0: no trial (default: deploy.trialMs)',
-      trialOption,
+      durationOption(TRIAL_MS_MAX),
     )
     .addOption(
       new Option(
@@ -365,6 +377,7 @@ All nodes switch at once. Slow turns finish, unless their class hangs. With --fo
         'undo the code that is on trial, or stop a deploy that waits for responses',
       ).conflicts(['trial', 'node']),
     )
+    .addOption(FINISH_TIMEOUT)
     .notes(`
 New processes load the modules, and the workers move into them while they serve. No request is lost.
 New tasks serve when the workers of all nodes have the new code. If another deploy runs, it waits for it.
@@ -381,6 +394,7 @@ The trial goes on if the command ends otherwise. See docs/reference/deploys.md.`
       '[member...]',
       'ids of nodes and fronts (default: all live nodes, and fronts that share addresses)',
     )
+    .addOption(FINISH_TIMEOUT)
     .notes(`
 For a new version of Aries or Node.js, or settings that need a restart. Each node is drained first, and
 must be ready again before the next one restarts. Ctrl-C cancels and leaves the current node in use.
@@ -414,6 +428,7 @@ interrupted, run it again.`)
     .runs(async () => (await import('./keys.ts')).keysRotate)
   reading(program, 'drain', 'move all workers off a node, or all virtual IPs off a front')
     .argument('<node>', 'id of the node or front')
+    .addOption(FINISH_TIMEOUT)
     .notes(`
 Nothing new is placed there until \`aries undrain\`. The connections of a front move with its addresses
 as far as they can: see docs/reference/high-availability.md. With \`finishTimeoutMs\`, the drain of a node waits
@@ -620,11 +635,13 @@ function quantityOption(unit: Unit, min: number, max: number): (text: string) =>
   }
 }
 
-/** `60` could be meant as seconds, and would be no trial at all. */
-function trialOption(text: string): number {
-  if (/^[\d.]+$/.test(text.trim()) && Number(text) !== 0)
-    throw new InvalidArgumentError(`It needs a unit, as in ${text.trim()}s.`)
-  return Math.round(quantityOption('ms', 0, TRIAL_MS_MAX)(text))
+/** `60` could be meant as seconds, and would be next to no time. */
+function durationOption(maxMs: number): (text: string) => number {
+  return (text) => {
+    if (/^[\d.]+$/.test(text.trim()) && Number(text) !== 0)
+      throw new InvalidArgumentError(`It needs a unit, as in ${text.trim()}s.`)
+    return Math.round(quantityOption('ms', 0, maxMs)(text))
+  }
 }
 
 function countOption(max: number): (text: string) => number {

@@ -68,6 +68,7 @@ export function createAdminServer<Figures>(
     | 'overview'
     | 'replace'
     | 'countCutResponses'
+    | 'setDeadline'
     | 'addresses'
     | 'refreshStatus'
     | 'checkCode'

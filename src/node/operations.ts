@@ -7,6 +7,7 @@ import {
   OPERATION_ROWS,
   OPERATIONS,
 } from '../admin/operations.ts'
+import { deadlineOrder } from '../admin/queries.ts'
 import { AriesError, toAriesError } from '../base/errors.ts'
 import { formatWorkerId, isClassName, isWorkerKey, type WorkerId } from '../base/identity.ts'
 import type { Config } from '../config/schema.ts'
@@ -71,6 +72,10 @@ const FUNCTIONS: NodeFunctions = {
   jobkill: async ({ jobs }, { id, signal }) =>
     jobs.kill(jobId(id), signal === undefined ? undefined : signalOf(signal)),
   drain: async ({ node }) => node.drain(),
+  deadline: async ({ finishTime }, order) => {
+    finishTime.order(deadlineOrder(order))
+    return {}
+  },
   responses: async ({ node, runningWork, slowTurns, config }) => [
     {
       node: node.id,

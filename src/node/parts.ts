@@ -1,3 +1,4 @@
+import { FinishTime } from '../base/finish-time.ts'
 import type { WorkerId } from '../base/identity.ts'
 import { rendezvous } from '../base/rendezvous.ts'
 import { WARM_UP_MS_MAX, warmsUp } from '../base/warm-up.ts'
@@ -183,6 +184,7 @@ export function nodeParts(
   const { hosts, pools } = children
   const { clock } = world
   const finishTimeoutMs = (): number | undefined => config().finishTimeoutMs
+  const finishTime = new FinishTime(clock, finishTimeoutMs)
   const waits: MoveWaits = new MoveWaits({
     open,
     clock,
@@ -553,6 +555,7 @@ export function nodeParts(
     drain,
     waits,
     runningWork,
+    finishTime,
     sickLeave,
     deploy,
     newerCode,

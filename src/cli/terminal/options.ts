@@ -11,6 +11,11 @@ export interface ReadOptions {
   readonly json?: boolean
 }
 
+export interface FinishOptions extends ReadOptions {
+  /** `--finish-timeout`, in milliseconds. */
+  readonly finishTimeout?: number
+}
+
 export interface ConfigOptions {
   readonly config?: string
   readonly map?: string
