@@ -8,8 +8,14 @@ export async function confirm(question: string, yes: boolean | undefined): Promi
     throw new AriesError('ARIES_E_USAGE', `${question} Confirm it with --yes`)
   }
   const terminal = createInterface({ input: process.stdin, output: process.stderr })
+  // A terminal that hangs up has not confirmed. Restoring its mode then fails, too.
+  const gone = new Promise<string>((resolve) => {
+    for (const event of ['close', 'error']) terminal.on(event, () => resolve(''))
+  })
+  process.stdin.on('error', () => {})
   try {
-    return /^y(es)?$/i.test((await terminal.question(`${question} [y/N] `)).trim())
+    const answer = await Promise.race([terminal.question(`${question} [y/N] `), gone])
+    return /^y(es)?$/i.test(answer.trim())
   } catch (error) {
     // Ctrl-C or Ctrl-D.
     if ((error as Error).name === 'AbortError') return false

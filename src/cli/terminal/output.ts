@@ -39,11 +39,21 @@ export function ignoreClosedOutput(): void {
   onReaderGone(() => {})
 }
 
+let cleanUps = 0
+
+/** Until the returned function is called, a terminal that has hung up does not end the command. */
+export function outliveTerminal(): () => void {
+  cleanUps++
+  return () => void cleanUps--
+}
+
 /** A closed pipe (`| head`) is not an error. Other write errors end the command. */
 export function handleOutputErrors(): void {
   for (const stream of [process.stdout, process.stderr]) {
     stream.on('error', (error: NodeJS.ErrnoException) => {
       if (error.code === 'EPIPE') return readerGone()
+      // The write may fail before SIGHUP arrives.
+      if (error.code === 'EIO' && cleanUps > 0) return
       if (stream === process.stdout) remark(`aries: the output cannot be written: ${error.message}`)
       process.exit(EXIT.failed)
     })

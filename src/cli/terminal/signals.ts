@@ -1,5 +1,5 @@
 import { isatty } from 'node:tty'
-import { EXIT, remark } from './output.ts'
+import { EXIT, outliveTerminal, remark } from './output.ts'
 
 /** Signals within this time count as one. The shell, npm and a launcher may each forward the same Ctrl-C. */
 const DUPLICATE_MS = 500
@@ -31,10 +31,15 @@ export function onStopSignals(
     if (firstMs === undefined) {
       firstMs = now
       handlers.onFirst(signal)
-    } else if (now - firstMs > DUPLICATE_MS) handlers.onSecond()
+      return
+    }
+    // The shell and the kernel each send a hang-up, and neither asks to give up the clean-up.
+    if (signal !== 'SIGHUP' && now - firstMs > DUPLICATE_MS) handlers.onSecond()
   }
+  const release = signals.includes('SIGHUP') ? outliveTerminal() : undefined
   for (const signal of signals) process.on(signal, onSignal)
   return () => {
+    release?.()
     for (const signal of signals) process.off(signal, onSignal)
   }
 }
