@@ -44,6 +44,8 @@ export interface AddressMove {
 }
 
 export interface FrontDrainReport {
+  /** Only in the output of `aries drain`: the front was stopping, and has ended. */
+  readonly hasStopped?: boolean
   readonly front: string
   readonly addresses: readonly AddressMove[]
   readonly ms: number

@@ -14,6 +14,7 @@ import type { ClusterView } from './cluster-view.ts'
 import type { Named, ParamsOf, ResultOf } from './operations.ts'
 import { refuse, textOf, wholeNumberOf } from './queries.ts'
 import type { RecordedRequests } from './recorded-requests.ts'
+import type { ReplacedOrders, ReplacedReport } from './replaced-report.ts'
 import type { UpstreamInfo } from './upstream-info.ts'
 
 /** Longest time that clients may stay with a draining upstream: a week. */
@@ -57,12 +58,14 @@ export interface HandlerDeps {
   readonly replace?: () => Promise<number>
   /** Only on a front: adds responses that a replaced process has cut to its metrics. */
   readonly countCutResponses?: (count: number) => void
+  /** Only on a front: takes the report of a replaced process. */
+  readonly countReplaced?: (report: ReplacedReport) => ReplacedOrders
   /** Only on a front: see `FinishTime.order`. */
   readonly setDeadline?: (order: DeadlineOrder) => void
   /** Only on a front. Undefined: it shares no virtual addresses. */
   readonly addresses?: () =>
     | {
-        drain(options: { isOptional?: boolean }): Promise<FrontDrainReport>
+        drain(options: { isOptional?: boolean; isForRestart?: boolean }): Promise<FrontDrainReport>
         undrain(): void
         forceOut(front: string): Promise<ForcedFrontDrainReport>
       }
@@ -93,6 +96,7 @@ export function handlersOf(
     overview,
     replace,
     countCutResponses,
+    countReplaced,
     setDeadline,
     addresses,
     refreshStatus,
@@ -176,7 +180,8 @@ export function handlersOf(
       return drainUpstream(url, () => wholeNumberOf(boundMs, refusal, BOUND_MS_MAX))
     },
     undrainUpstream: ({ url }) => drainUpstream(url, () => undefined),
-    drainFront: ({ id, optional }) => addressesOf(id).drain({ isOptional: optional }),
+    drainFront: ({ id, optional, forRestart }) =>
+      addressesOf(id).drain({ isOptional: optional, isForRestart: forRestart }),
     forceDrain: ({ id }) => view.forceDrain(id),
     forceDrainFront: ({ id }) =>
       addresses?.()?.forceOut(id) ??
@@ -197,6 +202,10 @@ export function handlersOf(
       if (!countCutResponses || id !== view.self.id) refuse(`"${id}" is not this front`)
       countCutResponses(count)
       return {}
+    },
+    reportReplaced: ({ id, ...report }) => {
+      if (!countReplaced || id !== view.self.id) refuse(`"${id}" is not this front`)
+      return countReplaced(report)
     },
     frontDeadline: ({ id, ...order }) => {
       if (!setDeadline || id !== view.self.id) refuse(`"${id}" is not this front`)

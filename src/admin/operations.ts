@@ -55,6 +55,7 @@ import {
   wholeNumberOf,
   workersQuery,
 } from './queries.ts'
+import { type ReplacedOrders, replacedReport } from './replaced-report.ts'
 import type { RequestDetail } from './request-detail.ts'
 import { jobsText, schedulesText } from './text.ts'
 import type { UpstreamInfo } from './upstream-info.ts'
@@ -489,7 +490,9 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
   drain: operation({
     http: 'POST /api/nodes/{id}/drain',
     place: 'named-node',
-    does: 'Drains a node: moves all its workers to other nodes and places no new ones there. Responds when the drain is complete, which with `finishTimeoutMs` includes the running responses.',
+    does: 'Drains a node: moves all its workers to other nodes and places no new ones there. Responds when the drain is complete, which with `finishTimeoutMs` includes the running responses. With `"forRestart":true`, the next `aries restart` ends the drain.',
+    params: ({ body }): { forRestart?: true } =>
+      body['forRestart'] === true ? { forRestart: true } : {},
     answers: answer<DrainReport>(
       'The number of workers moved, and the workers that could not be moved, with the reason. `responses` still run there, and `cut` responses were cut.',
     ),
@@ -654,16 +657,30 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
         ? { count }
         : refuse('`count` must be a whole number above 0'),
   }),
+  reportReplaced: operation({
+    http: 'POST /api/fronts/{id}/replaced',
+    place: 'member',
+    does: 'A replaced process of this front reports its running work here every second, for the status, the metrics and the memory limits of the front.',
+    answers: answer<ReplacedOrders>(
+      'The time that the process has left, and the draining upstreams.',
+    ),
+    errors: ['ARIES_E_BAD_REQUEST'],
+    body: '{"pid":4711,"waitedMs":0,"leftMs":0,"memoryBytes":0,"totals":{},"routes":[],"targets":[],"upstreams":{},"isOver":true}',
+    params: ({ body }) => replacedReport(body),
+  }),
   drainFront: operation({
     http: 'POST /api/fronts/{id}/drain',
     place: 'member',
-    does: 'Hands the virtual IPs of this front to other fronts, with their connections. The front takes no virtual IP until it is undrained or started again. With `optional`, an address stays if its move would cut slow responses. Available only on the admin port of that front.',
+    does: 'Hands the virtual IPs of this front to other fronts, with their connections. The front takes no virtual IP until it is undrained or started again. With `optional`, an address stays if its move would cut slow responses. With `forRestart`, the next `aries restart` ends the drain. Available only on the admin port of that front.',
     answers: answer<FrontDrainReport>(
       'For each address, its new holder, and how many connections of each kind moved or ended. If an address has a `failure`, the front stays in use.',
     ),
     errors: ['ARIES_E_BAD_REQUEST'],
     body: '{"optional":false}',
-    params: ({ body: { optional } }) => ({ optional: optional === true }),
+    params: ({ body }) => ({
+      optional: body['optional'] === true,
+      forRestart: body['forRestart'] === true,
+    }),
   }),
   forceDrainFront: operation({
     http: 'POST /api/fronts/{id}/force-drain',

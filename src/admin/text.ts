@@ -89,7 +89,11 @@ export function byRoleAndId(a: ClusterMember, b: ClusterMember): number {
   return compareNaturally(a.id, b.id)
 }
 
-export function adminAddressOf({ host, adminHost = host, adminPort }: ClusterMember): string {
+export function adminAddressOf({
+  host,
+  adminHost = host,
+  adminPort,
+}: Pick<ClusterMember, 'host' | 'adminHost' | 'adminPort'>): string {
   return formatAddress(adminHost, adminPort)
 }
 

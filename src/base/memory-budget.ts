@@ -28,6 +28,12 @@ let measured: Memory | undefined
 let measureAtMs = 0
 let collectAtMs = 0
 let shards = 1
+let replacedBytes = 0
+
+/** The replaced processes of the front share its memory. */
+export function setReplacedBytes(bytes: number): void {
+  replacedBytes = bytes
+}
 
 /** Call it before a shard warms up. */
 export function shareMemoryAmong(count: number): void {
@@ -40,7 +46,7 @@ export function shareMemoryAmong(count: number): void {
 
 export function measureMemory(): Memory {
   cgroup ??= new Cgroup()
-  const ownBytes = residentBytes()
+  const ownBytes = residentBytes() + replacedBytes
   let share = cgroup.memory
   if (share === undefined || share.bytesMax > totalmem())
     share = { bytesMax: totalmem(), bytes: ownBytes }

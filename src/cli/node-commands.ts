@@ -15,15 +15,18 @@ import {
 } from '../admin/text.ts'
 import type { DrainReport } from '../wire/rpc.ts'
 import { type AdminClient, changing, withClient } from './admin/client.ts'
+import { withDeadline } from './admin/deadline.ts'
 import { cutText, waitText } from './admin/running-work.ts'
 import {
   drainFront,
   frontDrainText,
   isDrained,
+  isStopping,
   sharingFronts,
   undrainFront,
+  untilStopped,
 } from './front-commands.ts'
-import type { ReadOptions } from './terminal/options.ts'
+import type { FinishOptions, ReadOptions } from './terminal/options.ts'
 import { EXIT, ignoreClosedOutput, print, printJson } from './terminal/output.ts'
 import { withProgress } from './terminal/progress.ts'
 import { runCancellable } from './terminal/signals.ts'
@@ -55,17 +58,25 @@ function loadAgeText({ loadAgeMs }: ClusterMember): string {
 }
 
 /** `aries drain <member>`: resolves with the exit code, 1 when workers, jobs or addresses remain there, or responses were out of time. */
-export async function drain(id: string, options: ReadOptions & { force?: true }): Promise<number> {
+export async function drain(
+  id: string,
+  options: FinishOptions & { force?: true },
+): Promise<number> {
   ignoreClosedOutput()
   if (options.force) return (await import('./forced-drain.ts')).forceDrain(id, options)
   return runCancellable(`cancelled: ${id} is back in use`, async (cancelSignal) => {
     const report = await changing<DrainReport | FrontDrainReport>(
       options,
       async (client, members, info) => {
+        const atFront = (work: () => Promise<FrontDrainReport>) =>
+          withDeadline(options, { isAddressed: (member) => member.id === id }, work)
+        const named = members.find((member) => member.id === id && member.role === 'front')
+        if (named && (await isStopping(named)))
+          return atFront(() => untilStopped(named, cancelSignal))
         const front = sharingFronts(info).find((each) => each.id === id)
         const cordoned = members.some((member) => member.id === id && member.cordoned)
         if (front === undefined) return drainNode(client, { id, cordoned }, cancelSignal)
-        const drained = await drainFront(front)
+        const drained = await atFront(() => drainFront(front))
         if (cancelSignal.aborted) await undrainFront(front)
         return drained
       },
@@ -105,6 +116,7 @@ export async function drainNode(
   client: AdminClient,
   before: NodeBefore,
   cancelSignal?: AbortSignal,
+  forRestart?: true,
 ): Promise<DrainReport> {
   const { id } = before
   let undrained: Promise<void> | undefined
@@ -117,7 +129,7 @@ export async function drainNode(
   try {
     const report = await withProgress(
       () => leftText(client, id),
-      () => client.call('drain', { id }),
+      () => client.call('drain', { id, forRestart }),
     )
     // The signal may have been aborted before the listener was added.
     if (cancelSignal?.aborted && undrained === undefined) putBack()

@@ -1,17 +1,20 @@
+import { randomUUID } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { type AddressMove, addressMoveText } from '../admin/address-info.ts'
 import type { ClusterInfo, ClusterMember } from '../admin/api.ts'
+import { replacedText } from '../admin/finishing-text.ts'
 import { byRoleAndId, count, harmless, milliseconds } from '../admin/text.ts'
 import { AriesError, toAriesError } from '../base/errors.ts'
 import { VERSION } from '../base/version.ts'
 import type { NodeStatusInfo } from '../wire/rpc.ts'
 import { type AdminClient, withMember } from './admin/client.ts'
+import { withDeadline } from './admin/deadline.ts'
 import { nodesInOrder } from './admin/node-order.ts'
 import { printReports } from './admin/reports.ts'
 import { waitText } from './admin/running-work.ts'
 import { drainFront, sharingFronts, undrainFront } from './front-commands.ts'
 import { drainNode, undoDrain } from './node-commands.ts'
-import type { ReadOptions } from './terminal/options.ts'
+import type { FinishOptions } from './terminal/options.ts'
 import { remark } from './terminal/output.ts'
 import { withProgress } from './terminal/progress.ts'
 import { runCancellable } from './terminal/signals.ts'
@@ -42,7 +45,10 @@ async function untilReady(client: AdminClient, id: string, pid: number): Promise
     // During the handover, no process listens on the admin port for a moment.
     const statuses = await client.call('status').catch(() => [])
     const self = statuses.find((status) => status.id === id)
-    if (self?.pid === pid && self.ready) return remarkOnVersion(self)
+    if (self?.pid === pid && self.ready) {
+      remarkOnReplaced(self)
+      return remarkOnVersion(self)
+    }
     const failure = self?.notes.find((note) => note.startsWith('the front was not replaced'))
     if (failure !== undefined) throw new AriesError('ARIES_E_NOT_REPLACED', failure)
     await sleep(FRONT_POLL_MS)
@@ -51,6 +57,12 @@ async function untilReady(client: AdminClient, id: string, pid: number): Promise
     'ARIES_E_NOT_REPLACED',
     `the new process ${pid} serves, but was not ready after ${FRONT_TIMEOUT_MS / 1_000} s; see the log of the front`,
   )
+}
+
+function remarkOnReplaced({ id, replaced = [] }: NodeStatusInfo): void {
+  const busy = replaced.filter(({ responses }) => responses > 0)
+  if (busy.length > 0)
+    remark(`${id} still runs ${busy.map(replacedText).join(', ')}; --finish-timeout shortens that`)
 }
 
 /** A member of 0.6.0 does not follow a changed link, and a machine may have been forgotten. */
@@ -68,6 +80,8 @@ export interface RestartReport {
   readonly moved: number
   /** Workers that no other node can take. Their clients waited for this node. */
   readonly waited?: number
+  /** A process of the node did not answer until the end of the drain, so the restart may have cut its responses. */
+  readonly isBlocked?: boolean
   /** Only for a front: pid of the new process. */
   readonly pid?: number
   /** Only for a front with virtual addresses: those that it has handed over first. */
@@ -78,11 +92,17 @@ export interface RestartReport {
 }
 
 /** `aries restart [member…]`: resolves with the exit code, 1 when a member failed. */
-export function restart(named: readonly string[], options: ReadOptions): Promise<number> {
+export function restart(named: readonly string[], options: FinishOptions): Promise<number> {
+  const isAddressed = (member: ClusterMember, cluster: ClusterInfo): boolean =>
+    named.length > 0
+      ? named.includes(member.id)
+      : member.role === 'node' || sharingFronts(cluster).includes(member)
   return runCancellable(
     'cancelled: the current node stays in use, and no other node restarts',
     (cancelSignal) =>
-      printReports(options, (client) => restartAll(client, named, cancelSignal), reportText),
+      withDeadline(options, { isAddressed }, () =>
+        printReports(options, (client) => restartAll(client, named, cancelSignal), reportText),
+      ),
   )
 }
 
@@ -101,7 +121,10 @@ async function* restartAll(
     const others = cluster.members.filter(({ role }) => role === 'front').map(({ id }) => id)
     remark(`nothing was restarted; to replace fronts, name them: aries restart ${others.join(' ')}`)
   }
-  for (const id of named.length === 0 ? [...valid, ...fronts.keys()] : new Set(named)) {
+  const ids = named.length === 0 ? [...valid, ...fronts.keys()] : named
+  // A node that a broken restart has left drained could not take the workers of the others.
+  const leftOver = (await leftDrained(client, cluster)).filter((id) => valid.has(id))
+  for (const id of new Set([...leftOver, ...ids])) {
     if (cancelSignal.aborted) return
     const front = fronts.get(id)
     const report = front
@@ -110,6 +133,12 @@ async function* restartAll(
     yield report
     if (report.failure !== null) return
   }
+}
+
+async function leftDrained(client: AdminClient, { members }: ClusterInfo): Promise<string[]> {
+  if (!members.some(({ draining }) => draining)) return []
+  const statuses = await client.call('status').catch(() => [])
+  return statuses.filter((status) => status.isDrainedForRestart).map(({ id }) => id)
 }
 
 function frontsAmong(cluster: ClusterInfo, named: readonly string[]): Map<string, ClusterMember> {
@@ -153,18 +182,19 @@ async function drainAndRestart(
   front: ClusterMember,
 ): Promise<Pick<RestartReport, 'pid' | 'addresses'>> {
   const { status } = await withMember(front, (client) => client.call('front'))
-  const { addresses } = await drainFront(front, { optional: true })
+  const forRestart = !status.isDrained || status.isDrainedForRestart === true
+  const { addresses } = await drainFront(front, { optional: true, forRestart })
   try {
     const failed = addresses.find(({ to, failure }) => to !== null && failure !== null)
     if (failed) throw new AriesError('ARIES_E_MOVE_ABORTED', `${failed.address}: ${failed.failure}`)
     return { pid: await restartFront(front), addresses: addresses.filter(({ to }) => to !== null) }
   } finally {
-    if (!status.isDrained) await undrainFront(front)
+    if (forRestart) await undrainFront(front)
   }
 }
 
 function reportText(report: RestartReport): string {
-  const { node, moved, waited = 0, pid, addresses = [], failure, ms } = report
+  const { node, moved, waited = 0, pid, addresses = [], isBlocked, failure, ms } = report
   if (failure !== null) return `${node} was not restarted: ${harmless(failure)}`
   if (pid !== undefined) {
     const first = `${node} now runs as process ${pid} after ${milliseconds(ms)}`
@@ -173,13 +203,17 @@ function reportText(report: RestartReport): string {
   const left = `${count(moved, 'worker')} moved off first`
   const waitedText = `the clients of ${count(waited, 'worker')} waited, because no other node can take them`
   const how = waited === 0 ? left : moved === 0 ? waitedText : `${left}; ${waitedText}`
-  return `${node} is back after ${milliseconds(ms)}: ${how}`
+  const back = `${node} is back after ${milliseconds(ms)}: ${how}`
+  return isBlocked
+    ? `${back}\n  one of its processes did not answer, so the restart may have cut the responses of that process`
+    : back
 }
 
 class NodeRestart {
   readonly #client: AdminClient
   readonly #id: string
   readonly #cancelled: AbortSignal
+  #isBlocked = false
 
   constructor(client: AdminClient, id: string, cancelSignal: AbortSignal) {
     this.#client = client
@@ -194,7 +228,7 @@ class NodeRestart {
     let waited = 0
     let failure: string | null = null
     try {
-      const before = await this.#member()
+      const before = await this.#asOperatorLeftIt()
       if (await this.#isAlone()) {
         await this.#mustHaveNoJob()
         this.#mustNotBeCancelled()
@@ -209,7 +243,21 @@ class NodeRestart {
       failure = toAriesError(error).message
     }
     const ms = Math.round(performance.now() - beganMs)
-    return { node: id, moved, ...(waited > 0 && { waited }), failure, ms }
+    return {
+      node: id,
+      moved,
+      ...(waited > 0 && { waited }),
+      ...(this.#isBlocked && { isBlocked: true }),
+      failure,
+      ms,
+    }
+  }
+
+  /** The drain of an earlier restart that broke off is not a wish of the operator. */
+  async #asOperatorLeftIt(): Promise<ClusterMember> {
+    const member = await this.#member()
+    const isLeftOver = member.draining && (await this.#status())?.isDrainedForRestart
+    return isLeftOver ? { ...member, draining: false } : member
   }
 
   /** Whether no other node accepts workers. Draining this node would then only refuse new ones. */
@@ -252,12 +300,16 @@ class NodeRestart {
   /** `waited`: workers that can only run here. Throws when the node must not be restarted. */
   async #drain(before: ClusterMember): Promise<{ moved: number; waited: number }> {
     const cancelSignal = before.draining ? undefined : this.#cancelled
-    const report = await drainNode(this.#client, before, cancelSignal).catch((error) =>
-      this.#giveUp(before, error),
-    )
+    const report = await drainNode(
+      this.#client,
+      before,
+      cancelSignal,
+      before.draining ? undefined : true,
+    ).catch((error) => this.#giveUp(before, error))
     this.#mustNotBeCancelled()
     if (report.isCancelled)
       throw new AriesError('ARIES_E_MOVE_REFUSED', 'it was put back into use during its drain')
+    this.#isBlocked = report.isBlocked === true
     const stayed = report.left.find(({ isOnlyHere }) => isOnlyHere !== true)
     const [job] = report.jobs
     if (!stayed && !job) return { moved: report.moved, waited: report.left.length }
@@ -267,11 +319,15 @@ class NodeRestart {
 
   /** Requests the restart. If the node refuses because its configuration is invalid, it stays in use. */
   async #requestRestart(before: ClusterMember): Promise<void> {
+    const id = this.#id
     try {
-      await this.#client.call('restart', { id: this.#id })
+      await this.#client.call('restart', { id })
     } catch (error) {
       await this.#giveUp(before, error)
     }
+    // The stop would wait for the blocked process a second time. A node of 0.8.0 lacks the call.
+    const order = { id, command: randomUUID(), leftMs: 0 }
+    if (this.#isBlocked) await this.#client.call('deadline', order).catch(() => undefined)
   }
 
   /** Undoes the drain and throws `error`. A node that was drained before the command stays drained. */

@@ -1,5 +1,6 @@
 import { type AddressRow, addressRows } from '../admin/address-info.ts'
 import type { ClusterInfo, ClusterMember, RouteInfo } from '../admin/api.ts'
+import { replacedText } from '../admin/finishing-text.ts'
 import { LATENCY_TARGET_TITLES, latencyTargetRows } from '../admin/latency-target-rows.ts'
 import {
   age,
@@ -130,7 +131,7 @@ function processesOf(member: NodeStatusInfo, withGeneration: boolean): string {
     const code = withGeneration ? `, generation ${generation}` : ''
     return `${role} ${pid}${port === 0 ? '' : ` at ${port}`}${again}${code}`
   })
-  return [own, ...children].join(', ')
+  return [own, ...children, ...(member.replaced ?? []).map(replacedText)].join(', ')
 }
 
 function noteLine(note: string): string {

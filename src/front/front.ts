@@ -14,6 +14,7 @@ import { parseAddress } from '../base/address.ts'
 import type { Certificate } from '../base/certificate.ts'
 import { Tokens } from '../base/keys.ts'
 import type { Logger } from '../base/log.ts'
+import { setReplacedBytes } from '../base/memory-budget.ts'
 import { threadsByDefault } from '../base/resources.ts'
 import type { World } from '../base/world.ts'
 import { usesAcme } from '../config/routes.ts'
@@ -36,6 +37,7 @@ import { Board, BoardWriter, isVacated, takesTasks } from './balance/board.ts'
 import { SharedCounts } from './balance/shared-counts.ts'
 import { FileNotes } from './files/file-notes.ts'
 import type { Inheritance } from './handover/handover.ts'
+import { ReplacedWork } from './handover/replaced-work.ts'
 import type { Heartbeat } from './handover/supervised.ts'
 import { UpstreamStates } from './health/upstream-states.ts'
 import { Certificates } from './listeners/certificates.ts'
@@ -53,8 +55,9 @@ import type { FrontStats, TrafficSum } from './metrics/metrics.ts'
 import { INTERVAL_MS, TrafficHistory } from './metrics/traffic-history.ts'
 import { FrontGates } from './overload/front-gates.ts'
 import { type OverloadReport, OverloadStatus } from './overload/overload-status.ts'
+import { ResponseWait, type WaitLimits } from './response-wait.ts'
 import { RouteTable } from './routes/routes.ts'
-import type { ShardConfig, StopTerms, TrafficReports } from './shards/shard-ipc.ts'
+import type { ShardConfig, TrafficReports } from './shards/shard-ipc.ts'
 import { Shards } from './shards/shards.ts'
 import { checkAccessFile } from './telemetry/access-log.ts'
 import { SpanExporter } from './telemetry/span-exporter.ts'
@@ -74,6 +77,8 @@ interface FrontDeps {
   readonly sickWatch?: Pick<SickWatch, 'observe'>
   /** Undefined: no keeper holds the listening sockets. */
   readonly heartbeat?: Pick<Heartbeat, 'closeListeners'> | undefined
+  /** The limits of a wait for responses that began at `sinceMs`. */
+  readonly waitLimits?: (sinceMs: number) => WaitLimits
 }
 
 interface FrontInit {
@@ -125,6 +130,12 @@ export class Front {
   readonly spans: SpanExporter
   readonly files: FileNotes
   readonly #shards: Shards
+  readonly replaced: ReplacedWork
+  #replacedBytes = 0
+  /** Undefined until the process stops or is replaced. */
+  wait: ResponseWait | undefined
+  /** `serveOn` has given the running responses their time. */
+  #hasWaited = false
   sockets: ServingSockets = { name: 'node' }
   readonly #boardMs: number
   readonly #inheritance: Inheritance | undefined
@@ -146,6 +157,7 @@ export class Front {
     this.#config = init.config
     this.#writer = new BoardWriter({ board: this.#board, log })
     this.#inheritance = init.inheritance
+    this.replaced = new ReplacedWork(init.inheritance?.reports)
     this.#hasPredecessor = init.inheritance !== undefined && !init.isAlone
     this.requests.setKeep(recordedMax(init.config))
     this.spans = new SpanExporter({ log, world }, { front: init.id })
@@ -245,6 +257,7 @@ export class Front {
       this.#history.record(traffic, performance.now())
       this.#overload.record(traffic)
       this.#gates.sweep()
+      this.shareMemory()
     }, INTERVAL_MS)
     await this.states.awaitFirstChecks()
   }
@@ -286,40 +299,53 @@ export class Front {
     const { handoverTimeoutMs: graceMs, handoverSpreadMs: spreadMs } = this.#config.front
     this.certificates.stop()
     this.#acme?.stop()
-    await this.#shards.stop({ graceMs, spreadMs, finishMs: this.#config.finishTimeoutMs })
+    await this.beginWait().close({ graceMs, spreadMs, responses: 'finish' })
     await this.#end()
+  }
+
+  /** The time for running responses counts from the first call. */
+  beginWait(): ResponseWait {
+    this.wait ??= new ResponseWait(this.#shards, this.#deps.waitLimits ?? (() => ({})))
+    return this.wait
+  }
+
+  /** Before `stop`: waits for the running responses, and goes on serving meanwhile, as long as `isWanted`. */
+  async serveOn(isWanted: () => boolean): Promise<void> {
+    const { drainTimeoutMs } = this.#config.front
+    const replaced = (): number => this.replaced.responses
+    this.#hasWaited = await this.beginWait().serveOn(drainTimeoutMs, replaced, isWanted)
   }
 
   /** Shortens `retire` to the times of a stop. */
   shortenDrain(pace: StopPace): Promise<void> {
-    return this.#shards.stop(this.#stopTerms(pace))
+    const { drainTimeoutMs } = this.#config.front
+    return this.beginWait().close({
+      graceMs: pace === 'hurried' ? Math.min(drainTimeoutMs, HURRIED_GRACE_MS) : drainTimeoutMs,
+      // After `serveOn`, no other front serves, so the port must not stay closed for long.
+      ...(pace === 'patient' && { responses: this.#hasWaited ? 'grace' : 'finish' }),
+    })
   }
 
   /** Ends `retire` at once. */
   cutDrain(): Promise<void> {
-    return this.#shards.stop({ graceMs: 0 })
-  }
-
-  #stopTerms(pace: StopPace): StopTerms {
-    const { front, finishTimeoutMs } = this.#config
-    if (pace === 'hurried') return { graceMs: Math.min(front.drainTimeoutMs, HURRIED_GRACE_MS) }
-    return {
-      graceMs: front.drainTimeoutMs,
-      ...(pace === 'patient' && { finishMs: finishTimeoutMs }),
-    }
+    return this.beginWait().close({ graceMs: 0 })
   }
 
   /** Lets requests in flight finish. */
   async stop(pace: StopPace = 'patient'): Promise<void> {
     await this.#configChange
-    const terms = this.#stopTerms(pace)
+    const wait = this.beginWait()
     const requests = this.#shards.stats().inFlight
+    const stopped = this.shortenDrain(pace)
+    // Only now, because a client that is cut may connect again at once.
+    if (this.#hasWaited)
+      this.#shards.tellAll('cutAwaited', { waitedMs: Math.round(performance.now() - wait.sinceMs) })
     if (requests > 0)
       this.#deps.log.info(
-        { requests, ...terms },
+        { requests, graceMs: wait.leftMs },
         'the front is stopping, and is waiting for requests in flight',
       )
-    await this.#shards.stop(terms)
+    await stopped
     await this.#end()
     await this.#deps.membership.leave()
   }
@@ -374,6 +400,15 @@ export class Front {
     this.#shards.countCutResponses(count)
   }
 
+  /** Makes the memory limits of all threads count the replaced processes. */
+  shareMemory(): void {
+    const bytes = this.replaced.memoryBytes
+    if (bytes + this.#replacedBytes === 0) return
+    this.#replacedBytes = bytes
+    setReplacedBytes(bytes)
+    this.#shards.tellAll('replaced', { bytes })
+  }
+
   /** Traffic of each route and target, also at most about a second old. */
   traffic(): TrafficSum {
     return this.#shards.traffic()
@@ -387,12 +422,15 @@ export class Front {
     return this.#overload.report(this.#config.routes, this.traffic(), this.#gates)
   }
 
-  /** The state of each upstream, with its latency. */
+  /** The state of each upstream, with its latency. The requests in flight include those of replaced processes. */
   upstreams(): UpstreamInfo[] {
     const traffic = this.traffic()
-    return this.states
-      .list()
-      .map((info) => ({ ...info, p99Ms: this.#history.p99MsOf(info.url, traffic) }))
+    const replaced = this.replaced.inFlight()
+    return this.states.list().map((info) => ({
+      ...info,
+      inFlight: info.inFlight + (replaced.get(info.url) ?? 0),
+      p99Ms: this.#history.p99MsOf(info.url, traffic),
+    }))
   }
 
   overview(): FrontOverview {

@@ -10,8 +10,8 @@ import { TOTAL_METRICS, TRAFFIC_METRICS } from './metrics/metrics.ts'
 type Table = MetricTable<Front>
 
 const SERVING_METRICS: Table = [
-  ...of(TOTAL_METRICS, (front) => front.stats()),
-  ...of(TRAFFIC_METRICS, (front) => front.traffic()),
+  ...of(TOTAL_METRICS, (front) => front.replaced.addToStats(front.stats())),
+  ...of(TRAFFIC_METRICS, (front) => front.replaced.addToTraffic(front.traffic())),
   ofUpstreams(
     'gauge',
     'aries_front_upstream_up',

@@ -1,8 +1,13 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import { stoppingText } from '../admin/finishing-text.ts'
+import type { ReplacedOrders, ReplacedReport } from '../admin/replaced-report.ts'
 import type { AdminServer } from '../admin/server.ts'
 import { formatAddress } from '../base/address.ts'
-import type { AriesError } from '../base/errors.ts'
+import { AriesError } from '../base/errors.ts'
+import { FinishTime } from '../base/finish-time.ts'
 import { limitReached } from '../base/limits.ts'
 import type { Logger } from '../base/log.ts'
+import { residentBytes } from '../base/resources.ts'
 import { VERSION } from '../base/version.ts'
 import { warmsUp } from '../base/warm-up.ts'
 import { realWorld } from '../base/world.ts'
@@ -22,7 +27,9 @@ import { Predecessor, type ReplacedProcess } from './handover/predecessor.ts'
 import { CUT_SIGNAL, limitReplaced, REPLACED_MAX } from './handover/replaced-processes.ts'
 import { isSuccessor, Successor } from './handover/successor.ts'
 import { Heartbeat, IS_SUPERVISED, type Recovery } from './handover/supervised.ts'
+import { reportWork } from './handover/work-reports.ts'
 import { FRONT_METRICS } from './metric-tables.ts'
+import type { WaitLimits } from './response-wait.ts'
 import { SickFront } from './sick-front.ts'
 
 /** Nodes often start at the same time as the front, so it waits for them before it accepts clients. */
@@ -35,6 +42,11 @@ const SUCCESSOR_ENDED = 'successor-gone'
 /** Reason for `stop`: the process that was started first has ended. */
 const KEEPER_ENDED = 'keeper-gone'
 const CLUSTER_STOPS = 'cluster-stops'
+const REMOVED = 'removed-from-map'
+/** How often a stopping front that still serves asks whether another front is ready. */
+const OTHERS_MS = 1_000
+
+const askFronts = () => import('../admin/ask-fronts.ts')
 
 /** After a crash, a service manager can start the front again only when all its processes have ended. */
 function paceAfter(exitCode: number): StopPace {
@@ -82,7 +94,16 @@ class RunningFront implements Running {
   #addressChange: Promise<void> = Promise.resolve()
   /** As `VirtualAddresses.isDrained`, but also while the addresses are paused for a handover. */
   #isDrained = false
+  /** This process accepts clients, which it may still do while it stops. */
   #isServing = false
+  /** Undefined: the front does not stop. */
+  #stopPace: StopPace | undefined
+  /** The newest value, also after this process has stopped taking other changes. */
+  #finishTimeoutMs: number | undefined
+  readonly #finishTime = new FinishTime(
+    { nowMs: () => performance.now() },
+    () => this.#finishTimeoutMs,
+  )
   /** Why the last attempt to replace this process failed. */
   #failure: string | undefined
   #replacing: Promise<unknown> = Promise.resolve()
@@ -101,9 +122,18 @@ class RunningFront implements Running {
     this.#log = log
     this.#successor = successor
     this.#isDev = isDev
+    this.#finishTimeoutMs = config.finishTimeoutMs
     this.#earlierPids = inheritance?.replaced ?? []
     this.#front = new Front(
-      { log, world: realWorld, membership: gossip, peers, sickWatch, heartbeat: this.#heartbeat },
+      {
+        log,
+        world: realWorld,
+        membership: gossip,
+        peers,
+        sickWatch,
+        heartbeat: this.#heartbeat,
+        waitLimits: (sinceMs) => this.#waitLimits(sinceMs),
+      },
       { config, id, inheritance, isAlone: !successor, isDev, warmsUp: warmsUp() && !isDev },
     )
     this.#admin = createAdminServer(member, log, {
@@ -116,7 +146,10 @@ class RunningFront implements Running {
         drain: (url, boundMs) => {
           const info = this.#front.states.drain(url, boundMs)
           this.#heartbeat?.beatNow()
-          return info
+          return {
+            ...info,
+            inFlight: info.inFlight + (this.#front.replaced.inFlight().get(url) ?? 0),
+          }
         },
       },
       requests: this.#front.requests,
@@ -125,6 +158,11 @@ class RunningFront implements Running {
       overview: () => this.#front.overview(),
       replace: () => this.#replace('admin API'),
       countCutResponses: (count) => this.#front.countCutResponses(count),
+      countReplaced: (report) => this.#countReplaced(report),
+      setDeadline: (order) => {
+        this.#finishTime.order(order)
+        this.#front.wait?.update()
+      },
     })
     member.onTokens = async () => this.#addresses?.setConfig()
     this.#predecessor = new Predecessor(
@@ -133,7 +171,11 @@ class RunningFront implements Running {
         shardCount: () => this.#front.stats().shards,
         bequeath: async () => {
           const { inheritance: own, unlock } = await this.#front.handOver()
-          return { inheritance: { ...own, replaced: [...this.#earlierPids, process.pid] }, unlock }
+          const replaced = [...this.#earlierPids, process.pid]
+          const totals = { inFlight: this.#front.stats().inFlight }
+          const unreported = { totals, routes: [], targets: [], isOver: false }
+          const reports = [...this.#front.replaced.reports(), { ...this.#work(), ...unreported }]
+          return { inheritance: { ...own, replaced, reports }, unlock }
         },
         ports: { open: (addresses) => this.#openPorts(addresses), close: () => this.#closePorts() },
         onLost: (code) => {
@@ -211,19 +253,87 @@ class RunningFront implements Running {
       return
     }
     if (!this.#isServing) return
-    this.#isServing = false
+    const isStopping = this.#stopPace !== undefined
+    if (!isStopping || pace !== 'patient') this.#stopPace = isHurried ? 'hurried' : pace
+    if (isStopping) return
     this.#log.info({ reason }, 'front stops')
     this.#heartbeat?.stop(true)
-    process.off('SIGUSR2', this.#onReplace)
+    const { mayFinish } = this.#front.beginWait()
+    if (mayFinish && this.#stopPace === 'patient' && reason !== REMOVED) await this.#serveOn()
+    this.#isServing = false
     await this.#member.clusterKeys.stop()
     this.#member.stopFollowing()
     await this.#addressChange
     if (!isHurried) await this.#addresses?.handOver()
-    await this.#front.stop(isHurried ? 'hurried' : pace)
+    await this.#front.stop(this.#stopPace)
     await this.#addresses?.stop()
     await this.#admin.stop()
     await this.#successor?.ends(0)
     await this.#finish(0)
+  }
+
+  /** While no other front is ready, closing the port would take the site down for the whole wait. */
+  async #serveOn(): Promise<void> {
+    this.#member.stopPhase = 'serving'
+    let isOtherReady = await this.#isOtherReady()
+    if (isOtherReady) return
+    const watch = async (): Promise<void> => {
+      while (this.#isServing && !isOtherReady) {
+        await sleep(OTHERS_MS, undefined, { ref: false })
+        isOtherReady = this.#isServing && (await this.#isOtherReady())
+      }
+    }
+    void watch()
+    await this.#front.serveOn(() => !isOtherReady && this.#stopPace === 'patient')
+  }
+
+  /** Gossip would be too late: of two fronts that stop at the same time, one must see that the other is not ready. */
+  async #isOtherReady(): Promise<boolean> {
+    const { gossip, entry, config } = this.#member
+    const others = gossip.members().filter(({ id, role }) => role === 'front' && id !== entry.id)
+    return others.length > 0 && (await askFronts()).isAnyReady(others, config)
+  }
+
+  #waitLimits(sinceMs: number): WaitLimits {
+    const leftUntil = (atMs: number | undefined): number | undefined =>
+      atMs === undefined ? undefined : Math.max(0, Math.round(atMs - performance.now()))
+    return {
+      finishLeftMs: leftUntil(this.#finishTime.endOf(sinceMs)),
+      deadlineLeftMs: leftUntil(this.#finishTime.deadlineOf(sinceMs)),
+    }
+  }
+
+  #countReplaced(report: ReplacedReport): ReplacedOrders {
+    const front = this.#front
+    front.replaced.add(report, front.traffic())
+    front.shareMemory()
+    return {
+      ...this.#waitLimits(performance.now() - report.waitedMs),
+      draining: front.states.draining(),
+    }
+  }
+
+  /** What this process tells its successor, besides its metrics. */
+  #work() {
+    const { wait, states } = this.#front
+    const busy = states.list().filter(({ inFlight }) => inFlight > 0)
+    return {
+      pid: process.pid,
+      waitedMs: wait ? Math.round(performance.now() - wait.sinceMs) : 0,
+      leftMs: wait?.leftMs ?? this.#member.config.front.handoverTimeoutMs,
+      memoryBytes: residentBytes(),
+      upstreams: Object.fromEntries(busy.map(({ url, inFlight }) => [url, inFlight])),
+    }
+  }
+
+  /** An idle connection of a replaced process may still send a request, which must not go to a drained upstream. */
+  #obey({ draining, ...limits }: ReplacedOrders): void {
+    const { wait, states } = this.#front
+    wait?.update(limits)
+    for (const { url, state } of states.list()) {
+      const boundMs = draining.find((each) => each.url === url)?.boundMs
+      if ((state === 'draining') !== (boundMs !== undefined)) states.drain(url, boundMs)
+    }
   }
 
   async setConfig(changed: Config): Promise<void> {
@@ -237,14 +347,22 @@ class RunningFront implements Running {
 
   async #apply(changed: Config): Promise<void> {
     if (this.#replaced) return
+    // New listeners would open the port of a stopping front again.
+    if (this.#stopPace && !this.#isServing) return this.#setFinishTimeout(changed)
     if (!this.#member.mayStay(changed)) {
-      await this.stop('removed-from-map')
+      await this.stop(REMOVED)
       return
     }
     // The front may refuse the configuration, so it comes first: then nothing has changed yet.
     await this.#front.setConfig(changed)
+    this.#setFinishTimeout(changed)
     await this.#member.setConfig(changed)
     await this.#followAddresses()
+  }
+
+  #setFinishTimeout({ finishTimeoutMs }: Config): void {
+    this.#finishTimeoutMs = finishTimeoutMs
+    this.#front.wait?.update()
   }
 
   /** Starts, changes or stops the virtual addresses, as the map says. Their code is loaded when it has one. */
@@ -266,6 +384,7 @@ class RunningFront implements Running {
           impairment: () => this.#impairment,
           backends: () => this.#backends(),
           isAlive: (id: string) => gossip.member(id)?.state === 'alive',
+          isOverdue: (sinceMs: number) => this.#waitLimits(sinceMs).deadlineLeftMs === 0,
           onUndrain: () => this.#member.sickWatch.reset(),
           onDrain: (isDraining: boolean) => {
             this.#isDrained = isDraining
@@ -324,7 +443,14 @@ class RunningFront implements Running {
     const servesOthers = uptimeMs > NODES_WAIT_MS && worksWithoutNodes(config)
     const { latencyTargets, notes: overloadNotes } = this.#front.overload()
     const { areShardsServing, lacksCertificates } = this.#front
-    const canServe = this.#isServing && areShardsServing && !lacksCertificates
+    const canServe = this.#isServing && !this.#stopPace && areShardsServing && !lacksCertificates
+    const { wait } = this.#front
+    const stopping = this.#stopPace && {
+      acceptsClients: this.#isServing,
+      responses: wait?.awaited ?? this.#front.stats().inFlight,
+      leftMs: wait?.leftMs,
+    }
+    const replaced = this.#front.replaced.infos()
     return this.#member.status({
       ready: canServe && !this.#front.isWarmingUp && (!lacksNodes || servesOthers),
       notes: [
@@ -333,6 +459,7 @@ class RunningFront implements Running {
           ? `the front uses the ordinary sockets of Node.js, because io_uring is not available: ${sockets.why}`
           : undefined,
         !this.#isServing && 'not serving',
+        stopping && stoppingText(this.#member.entry.id, stopping),
         this.#isServing &&
           !areShardsServing &&
           'a shard does not serve: one of the threads that serve clients hangs or is restarting',
@@ -350,6 +477,9 @@ class RunningFront implements Running {
       ...(this.#front.isWarmingUp && { isWarmingUp: true }),
       ...(latencyTargets.length > 0 && { latencyTargets }),
       ...(addresses && { addresses: addresses.info(), isDrained: addresses.isDrained }),
+      ...(addresses?.isDrainedForRestart && { isDrainedForRestart: true }),
+      ...(stopping && { stopping }),
+      ...(replaced.length > 0 && { replaced }),
     })
   }
 
@@ -377,6 +507,10 @@ class RunningFront implements Running {
 
   /** Starts a new process that replaces this one. Resolves with its pid when it serves. */
   #replace(reason: string): Promise<number> {
+    if (this.#stopPace) {
+      const why = 'the front was not replaced: it is stopping; start it again when it has ended'
+      return Promise.reject(new AriesError('ARIES_E_NOT_REPLACED', why))
+    }
     this.#log.info({ reason }, 'starting a new process to replace this one')
     this.#failure = undefined
     return new Promise((resolve, reject) => {
@@ -396,6 +530,7 @@ class RunningFront implements Running {
   /** Lets the clients move to the new process. Then this one ends, unless it is the keeper. */
   async #retire(by: ReplacedProcess): Promise<void> {
     this.#replaced = by
+    const { mayFinish } = this.#front.beginWait()
     this.#heartbeat?.stop(false)
     this.#isServing = false
     await this.#member.clusterKeys.stop()
@@ -404,19 +539,27 @@ class RunningFront implements Running {
     this.#log.info({ by: by.pid }, 'front is replaced')
     void by.keeper?.ended.then((code) => this.#front.shortenDrain(paceAfter(code)))
     const { config, entry } = this.#member
-    const address = formatAddress(adminHostOf(entry), entry.admin)
-    if (config.finishTimeoutMs !== undefined) process.once(CUT_SIGNAL, this.#onTooManyReplaced)
+    const own = { id: entry.id, address: formatAddress(adminHostOf(entry), entry.admin) }
+    if (mayFinish) process.once(CUT_SIGNAL, this.#onTooManyReplaced)
+    const retired = this.#front.retire()
+    const reported = reportWork(
+      {
+        read: () => ({ stats: this.#front.stats(), traffic: this.#front.traffic() }),
+        state: () => this.#work(),
+        send: async (report) => (await askFronts()).sendReport(own, config, report),
+        obey: (orders) => this.#obey(orders),
+      },
+      retired,
+    )
     await reportCuts(
       {
         total: () => this.#front.stats().responsesCut,
-        send: async (count) => {
-          const { sendCutResponses } = await import('../admin/ask-fronts.ts')
-          await sendCutResponses({ id: entry.id, address }, config, count)
-        },
+        send: async (count) => (await askFronts()).sendCutResponses(own, config, count),
         ending: Promise.race([this.#ending.promise, ...(by.keeper ? [by.keeper.ended] : [])]),
       },
-      this.#front.retire(),
+      retired,
     )
+    await reported
     process.off(CUT_SIGNAL, this.#onTooManyReplaced)
     this.#log.info('last connection of the replaced front closed')
     await this.#finish(by.keeper ? await by.keeper.ended : 0)

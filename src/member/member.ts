@@ -17,7 +17,7 @@ import { Joiner } from './joiner.ts'
 import { MapHandover } from './map-handover.ts'
 import { ReachedLimits } from './reached-limits.ts'
 import { ReleaseDifferences } from './release-differences.ts'
-import type { ReleaseFollower } from './release-follower.ts'
+import type { ReleaseFollower, StopPhase } from './release-follower.ts'
 import { SickWatch } from './sick-watch.ts'
 
 export type Role = 'front' | 'node'
@@ -35,6 +35,9 @@ type OwnStatus = Pick<
   | 'storeOutage'
   | 'addresses'
   | 'isDrained'
+  | 'isDrainedForRestart'
+  | 'stopping'
+  | 'replaced'
   | 'latencyTargets'
   | 'commitMs'
   | 'oldSnapshot'
@@ -68,6 +71,8 @@ export class Member<Driver extends GossipDriver = GossipDriver> {
   refusal: string | undefined
   /** Undefined: the machine accepts no pushed releases. */
   releases: ReleaseFollower | undefined
+  /** Undefined: the member does not stop. */
+  stopPhase: StopPhase | undefined
   /** Passes changed `tokens` on to other threads or processes. */
   onTokens: () => Promise<void> = async () => undefined
   readonly #world: World
@@ -148,6 +153,7 @@ export class Member<Driver extends GossipDriver = GossipDriver> {
 
   /** Follows the map no longer, and does not join again. Gossip and `peers` go on: each role knows when they may end. */
   stopFollowing(): void {
+    this.stopPhase = 'finishing'
     this.#map.stop()
     this.sickWatch.stop()
     this.joiner?.stop()

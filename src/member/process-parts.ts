@@ -69,6 +69,7 @@ export function createAdminServer<Figures>(
     | 'replace'
     | 'countCutResponses'
     | 'setDeadline'
+    | 'countReplaced'
     | 'addresses'
     | 'refreshStatus'
     | 'checkCode'

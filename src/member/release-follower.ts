@@ -33,11 +33,15 @@ export interface Migrations {
   load(release: string): Promise<Config>
 }
 
+/** `serving`: no other member can take its place, so it serves while it waits. `finishing`: it gets no new work. */
+export type StopPhase = 'serving' | 'finishing'
+
 export interface ServingMember {
   readonly member: {
     readonly config: Config
     readonly started: Config
     readonly refusal: string | undefined
+    readonly stopPhase?: StopPhase | undefined
     readonly keyRing: { readonly keys: readonly string[] }
     readonly peers: Pick<Peers<NodeCalls>, 'call'>
   }

@@ -40,7 +40,7 @@ export interface NodeInit {
 /** The methods of a node that its parts call. */
 export interface NodeControl {
   readonly id: string
-  drain(): Promise<DrainReport>
+  drain(isForRestart?: boolean): Promise<DrainReport>
   readFiles(): Promise<void>
   setFlags(flags: { draining?: boolean; cordoned?: boolean }): void
   status(): NodeStatusInfo

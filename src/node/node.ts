@@ -34,6 +34,7 @@ export class Node {
   readonly #storeUrl: string
   /** That of the member, with the classes that once had schedules. */
   #config: Config
+  #isDrainedForRestart = false
 
   constructor(deps: NodeDeps, init: NodeInit) {
     this.#deps = deps
@@ -170,7 +171,8 @@ export class Node {
     }
   }
 
-  async drain(): Promise<DrainReport> {
+  async drain(isForRestart = false): Promise<DrainReport> {
+    this.#isDrainedForRestart = isForRestart
     const { admission, runningWork } = this.#parts
     const { clock } = this.#deps.world
     const cutBefore = runningWork.cut
@@ -273,6 +275,7 @@ export class Node {
       lastNotes: [hasOtherMap && 'it accepts no new workers until the cluster files are the same'],
       requestsPerSecond: children.requestsPerSecond,
       runningJobs: jobs.counts.running,
+      ...(admission.draining && this.#isDrainedForRestart && { isDrainedForRestart: true }),
       ...(commitMs !== undefined && { commitMs }),
       ...(oldSnapshot && { oldSnapshot }),
       ...(deploy.warnings.length > 0 && { codeWarnings: deploy.warnings }),
@@ -333,6 +336,7 @@ export class Node {
 
   setFlags(flags: { draining?: boolean; cordoned?: boolean }): void {
     this.#parts.admission.set(flags)
+    if (flags.draining !== undefined) this.#isDrainedForRestart = false
     if (flags.draining === false) this.#deps.member.sickWatch.reset()
     void this.#parts.children.hosts.claimNone()
     this.#deps.log.info(flags, 'flags changed')

@@ -71,7 +71,7 @@ const FUNCTIONS: NodeFunctions = {
   job: async ({ jobs }, { id }) => jobs.info(jobId(id)),
   jobkill: async ({ jobs }, { id, signal }) =>
     jobs.kill(jobId(id), signal === undefined ? undefined : signalOf(signal)),
-  drain: async ({ node }) => node.drain(),
+  drain: async ({ node }, { forRestart }) => node.drain(forRestart === true),
   deadline: async ({ finishTime }, order) => {
     finishTime.order(deadlineOrder(order))
     return {}

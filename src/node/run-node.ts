@@ -126,6 +126,7 @@ class RunningNode implements Running {
   async stop(reason: string, end: number | typeof RESTART = 0): Promise<void> {
     if (this.#stopping) return
     this.#stopping = true
+    this.#member.stopPhase = this.#node.isAlone ? 'serving' : 'finishing'
     this.#init.log.info({ reason }, 'node is stopping')
     await this.#member.clusterKeys.stop()
     this.#wait.stop()

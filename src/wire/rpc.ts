@@ -452,6 +452,24 @@ export interface NodeStatusInfo {
   readonly limits?: readonly ReachedLimit[]
   /** Of a front. Absent: no route has a latency target. */
   readonly latencyTargets?: readonly LatencyTargetInfo[]
+  /** Only `aries restart` has drained the member, so a repeated `aries restart` puts it back into use. */
+  readonly isDrainedForRestart?: boolean
+  /** Of a front that stops: the responses that it waits for, and the time until it cuts them. */
+  readonly stopping?: {
+    readonly acceptsClients: boolean
+    readonly responses: number
+    readonly leftMs?: number | undefined
+  }
+  /** Of a front: its replaced processes that still have connections. Those of 0.8.0 are missing. */
+  readonly replaced?: readonly ReplacedFrontInfo[]
+}
+
+export interface ReplacedFrontInfo {
+  readonly pid: number
+  readonly responses: number
+  /** The time until the process cuts its connections. */
+  readonly leftMs: number
+  readonly memoryBytes: number
 }
 
 export interface ReachedLimit extends LimitCount {

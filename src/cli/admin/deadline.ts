@@ -1,7 +1,7 @@
 /** Carries `--finish-timeout` to the members that a command addresses. */
 import { randomUUID } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { ClusterMember } from '../../admin/api.ts'
+import type { ClusterInfo, ClusterMember } from '../../admin/api.ts'
 import { adminAddressOf, harmless } from '../../admin/text.ts'
 import { toAriesError } from '../../base/errors.ts'
 import { ORDER_LEASE_MS } from '../../base/finish-time.ts'
@@ -15,7 +15,7 @@ const REPEAT_MS = ORDER_LEASE_MS / 5
 const ANSWER_MS = 2_000
 
 interface Scope {
-  readonly isAddressed: (member: ClusterMember) => boolean
+  readonly isAddressed: (member: ClusterMember, cluster: ClusterInfo) => boolean
   /** Only this worker of those members, as `class/key`. */
   readonly worker?: string
   readonly keys?: KeySource
@@ -37,7 +37,8 @@ export async function withDeadline<T>(
   const fronts = new Map<string, AdminClient>()
   let repeating: NodeJS.Timeout | undefined
   try {
-    const members = (await asked.call('cluster')).members.filter(isAddressed)
+    const cluster = await asked.call('cluster')
+    const members = cluster.members.filter((member) => isAddressed(member, cluster))
     for (const member of members)
       if (member.role === 'front')
         fronts.set(member.id, new AdminClient(adminAddressOf(member), keys, member.id))

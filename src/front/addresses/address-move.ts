@@ -18,6 +18,7 @@ import { callAll, type ShardPort, within } from './shard-calls.ts'
 const TRANSFER_TIMEOUT_MS = 5_000
 /** Batches on their way. More would only fill the memory. */
 const BATCHES_IN_FLIGHT_MAX = 8
+const DEADLINE_POLL_MS = 100
 
 interface At {
   readonly address: string
@@ -33,6 +34,8 @@ interface SourceDeps {
   readonly holder: Port<Holder['methods']>
   /** The target may have failed with these connections. */
   readonly onDoubt: () => void
+  /** Whether `--finish-timeout` has ended the wait for responses. */
+  readonly isOverdue: () => boolean
 }
 
 interface SourceInit extends At {
@@ -96,7 +99,7 @@ export async function moveAddress(
     const mayStay = init.isOptional && slowestMs > 0
     if (mayStay && (!endsInTime || (await all('isBusy', at)).includes(true))) return undefined
     // Also if none runs now, because slow clients may all be between two requests.
-    const overtimeMs = endsInTime ? Math.min(unusedMs, 2 * slowestMs) : 0
+    const overtimeMs = endsInTime && !deps.isOverdue() ? Math.min(unusedMs, 2 * slowestMs) : 0
     await offer(moveTimeoutMs + overtimeMs)
     const untilMs = performance.now() + moveTimeoutMs + overtimeMs
     await all('shed', { address, timeoutMs: moveTimeoutMs / 2, dropsSyns: canMove })
@@ -121,7 +124,12 @@ export async function moveAddress(
       left: [...parked.flatMap((each) => each.left), ...abandoned, ...deps.inherited],
     }
   }
-  const prepared = await prepare().catch(stay)
+  const hurrying = setInterval(() => {
+    if (deps.isOverdue()) for (const shard of shards) shard.tell('hurry', at)
+  }, DEADLINE_POLL_MS)
+  const prepared = await prepare()
+    .finally(() => clearInterval(hurrying))
+    .catch(stay)
   if (prepared === undefined) return withdraw()
   const { parkedMs, kinds, ended, left } = prepared
   const depart = async (): Promise<void> => {

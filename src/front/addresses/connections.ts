@@ -143,6 +143,7 @@ export class AddressConnections implements ClientWatcher {
       this.#outgoing.set(address, { departure, frozen: [], step })
       return step
     },
+    hurry: ({ address }: At): void => this.#outgoing.get(address)?.departure.hurry(),
     isBusy: ({ address }: At): boolean => this.#outgoing.get(address)!.departure.isBusy,
     shed: ({ address, timeoutMs, dropsSyns }: Step & { dropsSyns: boolean }) =>
       this.#step(address, ({ departure }) => {

@@ -59,6 +59,7 @@ export class Departure {
   readonly #failed: Tracked[] = []
   /** The paths at which a stream has taken longer than a move waits in all, and none has ended sooner. */
   readonly #longPaths = new Set<string>()
+  #isHurried = false
 
   /** `queueBytesMax`: see `Room`. */
   constructor(deps: DepartureDeps, address: string, queueBytesMax: number | undefined) {
@@ -95,7 +96,7 @@ export class Departure {
         running = all
       }
       running = running.filter(([, exchange]) => isAwaited(exchange))
-      return running.length === 0
+      return running.length === 0 || this.#isHurried
     })
     for (const [, { isStream, ageMs, head }] of running)
       if (isStream && ageMs > timeoutMs + slowMs && !shortPaths.has(head.path))
@@ -104,9 +105,14 @@ export class Departure {
     await poll(startMs + timeoutMs - performance.now(), () => {
       const now = new Set(owing.length > 0 ? this.#owing() : [])
       owing = owing.filter((fd) => now.has(fd))
-      return owing.length === 0
+      return owing.length === 0 || this.#isHurried
     })
     return running.length + owing.length > 0 ? Number.POSITIVE_INFINITY : longestMs
+  }
+
+  /** Ends the waits for slow responses. */
+  hurry(): void {
+    this.#isHurried = true
   }
 
   /** Whether a response is under way that is not over within a moment. */
@@ -135,7 +141,11 @@ export class Departure {
       waiting = waiting.filter((tracked) => this.#isUnsettled(tracked, sessions))
       return waiting.length === 0
     }
-    if (overtimeMs > 0) await poll(overtimeMs, () => isSettledNow() || this.#running().length === 0)
+    if (overtimeMs > 0)
+      await poll(
+        overtimeMs,
+        () => isSettledNow() || this.#isHurried || this.#running().length === 0,
+      )
     waiting = this.#open()
     let neededMs = 0
     await poll(timeoutMs - overtimeMs, (ms) => {

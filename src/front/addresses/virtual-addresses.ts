@@ -72,6 +72,8 @@ export interface AddressesDeps {
   readonly isAlive: (id: string) => boolean
   /** Called when a drain of this front begins or ends. */
   readonly onDrain: (isDraining: boolean) => void
+  /** Whether `--finish-timeout` has ended a wait that began at `sinceMs`. */
+  readonly isOverdue?: (sinceMs: number) => boolean
   /** An operator has put this front back into service. */
   readonly onUndrain?: () => void
 }
@@ -114,6 +116,7 @@ export class VirtualAddresses {
   #view: HolderView = NO_VIEW
   #timer: NodeJS.Timeout | undefined
   #isDraining = false
+  #isForRestart = false
   #sickness: Sickness | undefined
   /** This front is sick and could not move its addresses, so it lets the others take them. */
   #givesUp = false
@@ -142,6 +145,7 @@ export class VirtualAddresses {
   /** Rejects if its port is in use. Then nothing is left running. */
   async start(inherited?: InheritedAddresses): Promise<void> {
     this.#isDraining = inherited?.isDraining ?? false
+    this.#isForRestart = inherited?.isForRestart ?? false
     this.#inherited.apply({ added: inherited?.clients ?? [], removed: [] })
     await this.#links.listen(this.#self)
     try {
@@ -202,7 +206,7 @@ export class VirtualAddresses {
     await this.#finishMoves()
     const held = await this.#holder.call('pause').catch(() => [])
     await this.#end()
-    return { held, isDraining, clients: this.#keys() }
+    return { held, isDraining, isForRestart: this.#isForRestart, clients: this.#keys() }
   }
 
   /** Releases what this front still holds. */
@@ -235,11 +239,13 @@ export class VirtualAddresses {
    */
   async drain({
     isOptional = false,
+    isForRestart = false,
     targetWaitMs = TARGET_WAIT_MS,
   } = {}): Promise<FrontDrainReport> {
     const startMs = performance.now()
     const wasDraining = this.#isDraining
     this.#setDraining(true)
+    this.#isForRestart = isForRestart
     await this.#whenArrived()
     const earlier = await Promise.all(this.#moves.values())
     const isReady = (): boolean => this.#held().length === this.#movesAway().length
@@ -361,6 +367,7 @@ export class VirtualAddresses {
 
   #setDraining(isDraining: boolean): void {
     this.#isDraining = isDraining
+    if (!isDraining) this.#isForRestart = false
     this.#deps.onDrain(isDraining)
     this.#tellCondition()
   }
@@ -391,6 +398,7 @@ export class VirtualAddresses {
       const added = [...this.#own.values()].flatMap(({ list }) => list.keysAt(address))
       this.#listOf(this.#self.id).apply({ added, removed: [] })
     }
+    const sinceMs = performance.now()
     const shards = this.#servingShards()
     const silent = [...this.#own].filter(([shard]) => !shards.includes(shard))
     const abandoned = silent.flatMap(([, { list }]) => list.keysAt(address))
@@ -407,6 +415,7 @@ export class VirtualAddresses {
           inherited: this.#inherited.keysAt(address),
           holder: this.#holder,
           onDoubt,
+          isOverdue: () => this.#deps.isOverdue?.(sinceMs) === true,
         },
         {
           address,
@@ -692,6 +701,10 @@ export class VirtualAddresses {
 
   get isDrained(): boolean {
     return this.#isDraining
+  }
+
+  get isDrainedForRestart(): boolean {
+    return this.#isForRestart
   }
 
   notes(): string[] {

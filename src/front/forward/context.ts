@@ -18,6 +18,7 @@ import type { UpstreamPools } from './upstream-pools.ts'
 /** A client connection of any HTTP version. */
 export interface ClientConnection {
   readonly peer: { readonly admission: Admission; renew(): void }
+  readonly exchanges: readonly RunningResponse[]
   /** Like `shutDown`, while the front goes on serving other connections. */
   dismiss(isGraceful: boolean): void
   /** Lets running exchanges finish. `isGraceful`: and one that the client may be sending now. */
@@ -37,6 +38,10 @@ export interface LastingResponse {
   /** Its client reconnects by itself, so it does not have to finish. */
   readonly isEventStreamOfGet: boolean
   abort(why: string): void
+}
+
+export interface RunningResponse extends LastingResponse {
+  readonly isOver: boolean
 }
 
 /** Tracks the open client connections and tunnels. The engine implements it. */

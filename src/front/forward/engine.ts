@@ -23,6 +23,7 @@ import type {
   EngineContext,
   LastingResponse,
   OpenTunnel,
+  RunningResponse,
 } from './context.ts'
 import { Http1Connection, replyHeadText } from './http1-client.ts'
 import { Http2Connection } from './http2-client.ts'
@@ -79,6 +80,10 @@ export class Engine implements ClientTracker {
   #undetected = 0
   #isOver = false
   #whenEmpty: (() => void)[] = []
+  /** See `awaitRunning`. */
+  #awaited: RunningResponse[] = []
+  #dismissing: NodeJS.Timeout | undefined
+  #closingSinceMs: number | undefined
 
   /** `front`: its id, for the header `aries-node` of responses that name no node. Undefined: no header. */
   constructor(deps: EngineDeps, { front }: { readonly front?: string }, init: ConfigFile['front']) {
@@ -178,6 +183,7 @@ export class Engine implements ClientTracker {
   async close(graceMs: number, isGraceful = false, finishMs = 0): Promise<void> {
     const context = this.#context
     context.closing = true
+    clearInterval(this.#dismissing)
     this.#isOver = !isGraceful
     context.pools.close()
     for (const client of this.#clients) client.shutDown(isGraceful || finishMs > 0)
@@ -185,6 +191,38 @@ export class Engine implements ClientTracker {
     context.truncationLog.flush()
     context.pools.destroy()
     context.deadlines.stop()
+  }
+
+  /**
+   * Begins a stop during which new clients are still served. The connected clients are treated as in `close`, so that a
+   * load balancer can send them elsewhere.
+   */
+  awaitRunning(): void {
+    const clients = [...this.#clients]
+    this.#awaited = clients.flatMap(({ exchanges }) => exchanges)
+    for (const client of clients) client.dismiss(true)
+    this.#dismissing = setInterval(() => {
+      const open = new Set(this.#clients)
+      for (const client of clients.filter((each) => open.has(each))) {
+        client.dismiss(false)
+        for (const exchange of client.exchanges)
+          if (exchange.isEventStreamOfGet) exchange.abort(stopped(LASTING_GRACE_MS))
+      }
+    }, LASTING_GRACE_MS)
+  }
+
+  /** How many of the responses of `awaitRunning` still run. */
+  countAwaited(): { streams: number; others: number } {
+    this.#awaited = this.#awaited.filter((each) => !each.isOver && !each.isEventStreamOfGet)
+    const streams = this.#awaited.filter((each) => this.#context.lasting.has(each)).length
+    return { streams, others: this.#awaited.length - streams }
+  }
+
+  cutAwaited(waitedMs: number): void {
+    const { streams, others } = this.countAwaited()
+    if (streams + others === 0) return
+    this.#reportCut(streams + others, waitedMs, 'finishTimeoutMs')
+    for (const exchange of this.#awaited) exchange.abort(stopped(waitedMs))
   }
 
   /** Makes the clients of `admission` reconnect. Their running requests finish. */
@@ -230,8 +268,12 @@ export class Engine implements ClientTracker {
   async #whenClientsGone(graceMs: number, isGraceful: boolean, finishMs: number): Promise<void> {
     const lastingMs = isGraceful ? graceMs : Math.min(graceMs, LASTING_GRACE_MS)
     const timers: NodeJS.Timeout[] = []
+    const nowMs = performance.now()
+    this.#closingSinceMs ??= nowMs
+    // A further call has shortened the times.
+    const earlierMs = nowMs - this.#closingSinceMs
     const after = (ms: number, then: (ms: number) => void): void =>
-      void timers.push(setTimeout(then, ms, Math.round(ms)))
+      void timers.push(setTimeout(then, ms, ms && Math.round(earlierMs + ms)))
     if (finishMs > lastingMs) {
       after(lastingMs, (ms) => {
         const cutEndless = (): void => this.#cutLasting(ms, (each) => each.isEventStreamOfGet)
@@ -272,8 +314,13 @@ export class Engine implements ClientTracker {
   }
 
   #cutAll(waitedMs: number, limit: string): void {
+    this.#reportCut(this.#clients.size, waitedMs, limit)
+    for (const client of this.#clients) client.destroy(stopped(waitedMs))
+  }
+
+  #reportCut(connections: number, waitedMs: number, limit: string): void {
     this.#context.log.warn(
-      { connections: this.#clients.size, graceMs: waitedMs },
+      { connections, graceMs: waitedMs },
       'the front is stopping, and cuts off the requests that still run',
     )
     // Without a wait, the caller has its own reason.
@@ -282,7 +329,6 @@ export class Engine implements ClientTracker {
         limit,
         `requests were cut off, because they still ran ${waitedMs} ms after the front began to stop`,
       )
-    for (const client of this.#clients) client.destroy(stopped(waitedMs))
   }
 
   #checkEmpty(): void {

@@ -3,6 +3,7 @@
  * no connection in their queues is lost, and its state. The new process is a child of the old one.
  * It gets the sockets as file descriptors and the rest over the IPC channel (`json-values.ts` has the possible types).
  */
+import type { ReplacedReport } from '../../admin/replaced-report.ts'
 import type { ErrorBody } from '../../base/errors.ts'
 import type { KnownMember } from '../../gossip/types.ts'
 import type { AcmeTexts } from '../acme/acme.ts'
@@ -30,12 +31,16 @@ export interface Inheritance {
   readonly gates?: LearnedGates
   /** Pids of the replaced processes, oldest first, with that of the sender. Absent before 0.8.0. */
   readonly replaced?: readonly number[]
+  /** What those processes still do. Absent up to 0.8.0. */
+  readonly reports?: readonly ReplacedReport[]
 }
 
 /** The virtual addresses that the front holds. They stay on their interfaces. */
 export interface InheritedAddresses {
   readonly held: readonly { address: string; term: number; heldMs: number }[]
   readonly isDraining: boolean
+  /** See `NodeStatusInfo.isDrainedForRestart`. */
+  readonly isForRestart?: boolean
   /** The keys of the connections that stay with replaced processes. Absent before 0.5.0. */
   readonly clients?: readonly string[]
 }

@@ -13,7 +13,7 @@ export function limitReplaced(pids: readonly number[]): number[] {
   return running.slice(-REPLACED_MAX)
 }
 
-function isRunning(pid: number): boolean {
+export function isRunning(pid: number): boolean {
   try {
     return process.kill(pid, 0)
   } catch {

@@ -143,7 +143,7 @@ export const TOTAL_METRICS: MetricTable<FrontStats> = [
   ]),
 ]
 
-const FIELDS = METRICS.flatMap(({ kind, fields }) =>
+export const FIELDS = METRICS.flatMap(({ kind, fields }) =>
   fields.map(([field]) => ({ field, isGauge: kind === 'gauge' })),
 )
 

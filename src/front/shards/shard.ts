@@ -8,7 +8,7 @@ import { plainAddress } from '../../base/address.ts'
 import { AriesError } from '../../base/errors.ts'
 import { Tokens } from '../../base/keys.ts'
 import type { Logger } from '../../base/log.ts'
-import { MEMORY_FOR } from '../../base/memory-budget.ts'
+import { MEMORY_FOR, setReplacedBytes } from '../../base/memory-budget.ts'
 import type { Port } from '../../base/port.ts'
 import { realWorld } from '../../base/world.ts'
 import type { Connection, Transport } from '../../net/connection.ts'
@@ -335,6 +335,12 @@ export class Shard {
       this.#balancing.upstreams.setDown(url, isDown)
       this.#balancing.cutClients()
     },
+    /** See `Engine.awaitRunning`. */
+    awaitRunning: () => this.#engine.awaitRunning(),
+    countAwaited: () => this.#engine.countAwaited(),
+    cutAwaited: ({ waitedMs }: { waitedMs: number }) => this.#engine.cutAwaited(waitedMs),
+    /** The memory of the replaced processes of this front. */
+    replaced: ({ bytes }: { bytes: number }) => setReplacedBytes(bytes),
     sockets: () => this.#deps.mainThread.tell('sockets', { sockets: this.#listeners.sockets() }),
   }
 

@@ -225,6 +225,11 @@ export class Shards {
     for (const { port } of this.#handles.values()) port.tell(name, ...args)
   }
 
+  /** One call for each shard. */
+  countAwaited(): Promise<{ streams: number; others: number }>[] {
+    return Array.from(this.#handles.values(), ({ port }) => port.call('countAwaited'))
+  }
+
   /** The ports of the shards that run, and whether all do. */
   running(): { ports: Port<unknown>[]; areAll: boolean } {
     const ports = [...this.#handles.values()].flatMap((each) => (each.serves ? [each.port] : []))

@@ -254,3 +254,21 @@ t.test('deploy and restart fail when no node is alive', async (t) => {
     t.match(outcome, { code: 1, stderr: /no node is alive/ }, command)
   }
 })
+
+t.test('a restart names a blocked process, and does not wait for it again', async (t) => {
+  let incarnation = 1
+  const answers: Answers = {
+    'GET /api/cluster': async () => {
+      const members = CLUSTER.members.map((each) => ({ ...each, incarnation, draining: false }))
+      return { ...CLUSTER, members }
+    },
+    'GET /api/status': STATUS.map((status) => ({ ...status, ready: true })),
+    'POST /api/nodes/{id}/drain': { ...DRAINED, isBlocked: true },
+    'POST /api/nodes/{id}/restart': async () => ({ incarnation: ++incarnation }),
+    'POST /api/nodes/{id}/deadline': {},
+  }
+  const { code, stdout, posts } = await asked(t, answers, ['restart', 'n1'])
+  t.equal(code, 0)
+  t.match(stdout, /^n1 is back .*\n {2}one of its processes did not answer/)
+  t.equal(posts.at(-1), '/api/nodes/n1/deadline')
+})
