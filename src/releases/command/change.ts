@@ -412,6 +412,7 @@ export class Change {
         if (trouble !== undefined || (isSettled && (isReady || !starts))) return trouble
       } catch (error) {
         why = toAriesError(error).message
+        if (!starts && (await this.#cluster.isStopping(member))) return undefined
         if (!starts) return isAccepted && !this.#findings.get(member)!.leaves ? why : undefined
       }
       await sleep(POLL_MS)

@@ -101,6 +101,7 @@ export class Cluster {
     const hasStore = this.#withStore.length > 0
     const isAway = ({ isAway: away, error }: Unreached): boolean =>
       hasStore && away && error.code === 'ARIES_E_ADMIN_UNREACHABLE'
+    if (hasStore) this.#leaveOutFinishing()
     this.away.push(...this.#unreached.filter(isAway).map(({ id }) => id))
     const needed = this.#unreached.filter((peer) => !isAway(peer))
     if (needed.length === 0) return
@@ -122,6 +123,28 @@ export class Cluster {
         todo,
       ].join('\n'),
     )
+  }
+
+  /** A stopping member that gets no new work takes part only if no other member of its role can judge the release. */
+  #leaveOutFinishing(): void {
+    const staying = this.members.filter(({ state }) => state.stopPhase !== 'finishing')
+    const isSpare = (member: Reached): boolean =>
+      !staying.includes(member) &&
+      staying.some(({ role, state }) => role === member.role && state.hasStore)
+    this.away.push(...this.members.filter(isSpare).map(({ id }) => id))
+    this.members = this.members.filter((member) => !isSpare(member))
+  }
+
+  /** Whether the member stops or has stopped in order. It may have begun to stop during this command. */
+  async isStopping(member: Reached): Promise<boolean> {
+    if (member.state.stopPhase) return true
+    const asked = this.members.map(async (each) => {
+      const { stopPhase, members } = await each.client.call('state', {}, HEARTBEAT_MS)
+      if (each === member) return stopPhase !== undefined
+      const known = members.find(({ id }) => id === member.id)
+      return known?.hasLeft === true
+    })
+    return (await Promise.all(asked.map((answer) => answer.catch(() => false)))).includes(true)
   }
 
   /** Throws if a machine has brought the releases of another cluster. Only the operator knows which are the right ones. */
@@ -250,7 +273,8 @@ export class Cluster {
   }
 
   /**
-   * Like `each`, but with `--force` the members that fail or take far longer than the others are left behind.
+   * Like `each`, but with `--force` the members that fail or take far longer than the others are left behind. A
+   * stopping member that fails counts as away.
    * `judges`: the step judges the release, so the objection of all members of a role counts.
    */
   async some<T>(
@@ -272,11 +296,17 @@ export class Cluster {
       return others.some(({ role }) => !judges || role === member.role)
     }
     if (!failures.every(mayStay)) throw errorOf(failures)
-    const ids = failures.map(({ member }) => member.id).join(', ')
-    if (!this.isForced) throw errorOf(failures, `; ${this.#forced} goes on without ${ids}`)
+    const stops = await Promise.all(
+      failures.map(async ({ member }) => hasStore && this.isStopping(member)),
+    )
+    const failed = failures.filter((_, i) => !stops[i])
+    const ids = failed.map(({ member }) => member.id).join(', ')
+    if (failed.length > 0 && !this.isForced)
+      throw errorOf(failed, `; ${this.#forced} goes on without ${ids}`)
     this.members = others
+    this.away.push(...failures.filter((_, i) => stops[i]).map(({ member }) => member.id))
     this.leftBehind.push(
-      ...failures.map(({ member, error }) => ({ id: member.id, why: error.message })),
+      ...failed.map(({ member, error }) => ({ id: member.id, why: error.message })),
     )
     return answers
   }

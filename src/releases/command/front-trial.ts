@@ -20,7 +20,9 @@ interface FrontTrial {
 
 /** Throws if the front does clearly worse with the configuration. */
 export async function tryOnFront(trial: FrontTrial): Promise<void> {
-  const { cluster, fronts, release, durationMs, remark, signal } = trial
+  const { cluster, release, durationMs, remark, signal } = trial
+  // A stopping front may end at any moment.
+  const fronts = trial.fronts.filter(({ state }) => !state.stopPhase)
   const push = { token: cluster.token, release }
   const read = () => cluster.each(fronts, ({ client }) => client.call('traffic', push))
   const first = await read()

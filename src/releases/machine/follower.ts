@@ -208,7 +208,9 @@ export class Follower {
       tokens: [...this.#heardMs.keys()].filter((token) => this.isHeard(token)),
       isWaiting: serving === undefined,
       hasStore: store !== undefined,
-      isSettled: this.#settledVersion === ledger.version,
+      // A member that follows no longer only keeps the ledger, and serves that release after its next start.
+      isSettled: this.#settledVersion === ledger.version || this.#stopping.signal.aborted,
+      stopPhase: serving?.member.stopPhase,
       isReady: serving?.view.self.ready === true,
       trouble: this.#trouble?.version === ledger.version ? this.#trouble.why : undefined,
       unsaved: this.copy.unsaved,
@@ -314,7 +316,8 @@ export class Follower {
       .filter(({ joined, state }) => !joined || state === 'alive' || state === 'suspect')
       .map((member) => {
         const { id, role, state } = member
-        return { id, role, address: adminAddressOf(member), isAway: state !== 'alive' }
+        const address = adminAddressOf(member)
+        return { id, role, address, isAway: state !== 'alive', hasLeft: state === 'left' }
       })
   }
 

@@ -6,6 +6,7 @@ import type { TrafficCounts } from '../../admin/traffic-info.ts'
 import { AriesError, fromBody } from '../../base/errors.ts'
 import { adminTokens } from '../../base/keys.ts'
 import { Agent } from '../../base/undici.ts'
+import type { StopPhase } from '../../member/release-follower.ts'
 import { adminConnector, UNKNOWN_KEY } from '../../wire/admin-connector.ts'
 import { HEADER } from '../../wire/headers.ts'
 import type { Ledger, Terms } from './ledger.ts'
@@ -25,6 +26,8 @@ export interface Peer {
   readonly address: string
   /** Gossip says that it is dead or has left. */
   readonly isAway: boolean
+  /** Gossip says that it has stopped in order. */
+  readonly hasLeft?: boolean
 }
 
 export interface MemberState {
@@ -42,6 +45,7 @@ export interface MemberState {
   /** It serves what its ledger says. */
   readonly isSettled: boolean
   readonly isReady: boolean
+  readonly stopPhase?: StopPhase | undefined
   /** Why it is not settled. */
   readonly trouble?: string | undefined
   /** Why its disk does not have its ledger. */
