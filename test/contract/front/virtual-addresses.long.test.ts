@@ -1,6 +1,7 @@
 import { execFileSync } from 'node:child_process'
 import { once } from 'node:events'
 import { readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { createServer } from 'node:http'
 import { connect, type Socket } from 'node:net'
 import { join } from 'node:path'
 import t from 'tap'
@@ -280,6 +281,28 @@ t.test('a drained front stays drained after a crash', { skip }, async (t) => {
     })
     t.match(await rig.status('f1'), { isDrained: command === 'drain' })
   }
+})
+
+t.test('a deadline ends the wait of a drain for responses', { skip }, async (t) => {
+  const upstream = createServer((_, response) => response.write('begin'))
+  upstream.listen(PORTS.upstream, '0.0.0.0')
+  t.teardown(() => upstream.close().closeAllConnections())
+  const config = {
+    front: { shards: 1, drainTimeoutMs: '1h', moveTimeoutMs: 1_000 },
+    routes: [{ path: '/stream', upstreams: [`http://${SWITCH_ADDRESS}:${PORTS.upstream}`] }],
+  }
+  const virtualAddresses = [{ address: ADDRESS, failback: false }]
+  const rig = await Rig.create({ fronts: 2, virtualAddresses, config })
+  t.teardown(() => rig.stop())
+  await rig.start('f1')
+  await rig.holder(ADDRESS, (id) => id === 'f1')
+  await rig.start('f2')
+  const response = await fetch(`http://${ADDRESS}:${PORTS.http}/stream`)
+  const outcome = response.text().catch(() => 'cut')
+  const earlier = rig.aries('f2', 'drain', 'f1')
+  await until('the drain waits', () => rig.log('f1').includes('moving the address'))
+  t.match(await rig.aries('f2', 'drain', 'f1', '--finish-timeout', '0'), { code: 0 })
+  t.match([await earlier, await outcome], [{ code: 0 }, 'cut'])
 })
 
 t.test('a forced drain takes the address of a front, which stays out', { skip }, async (t) => {

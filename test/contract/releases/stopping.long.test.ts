@@ -1,4 +1,5 @@
 /** Members that wait for responses before they stop hold up no push and no rollback. */
+import { existsSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import t, { type Test } from 'tap'
 import { freePorts, isListening } from '../../helpers/ports.ts'
@@ -35,15 +36,18 @@ listeners: [{ http: '127.0.0.1:\${WEB:-1}' }]
     until(`${id} is ready`, () => isOk(portsOf(id).admin, '/readyz'), PATIENCE_MS)
   for (const id of ids) fleet.setUp(id, { 'cluster.yaml': map })
   await Promise.all(ids.map(start))
-  const stop = async (id: string): Promise<void> => {
+  const signal = async (id: string): Promise<void> => {
     const statuses = JSON.parse(await get(portsOf(id).admin, '/api/status'))
     process.kill(statuses.find((each: { id: string }) => each.id === id).pid, 'SIGTERM')
+  }
+  const stop = async (id: string): Promise<void> => {
+    await signal(id)
     await until(`${id} waits`, async () => {
       const all = JSON.parse(await get(portsOf(id).admin, '/api/status'))
       return /waits for/.test(all.find((each: { id: string }) => each.id === id).notes.join())
     })
   }
-  return { fleet, portsOf, configure, start, ready, stop }
+  return { fleet, portsOf, configure, start, ready, signal, stop }
 }
 
 t.test('stopping fronts of a cluster without nodes', async (t) => {
@@ -116,4 +120,33 @@ routes: [{ path: /*, task: ../name.js }]`
   t.match(await fleet.aries('rollback'), { code: 0, stdout: /n1 is away/ })
   t.equal(await get(web, '/'), 'one', 'the last node serves, and follows')
   for (const response of streams.values()) await response.body?.cancel().catch(() => {})
+})
+
+t.test('members that stop during a push count as away', async (t) => {
+  const config = ({ root }: Fleet) => `store: sqlite:${join(root, 'aries.db')}
+push: { rollout: parallel }
+host: { spare: false, leaseMs: 10s }
+pool: { threads: 1 }
+routes: [{ path: /*, task: ../name.js }]`
+  const ids = ['f1', 'f2', 'n1', 'n2']
+  const { fleet, portsOf, configure, ready, signal } = await fleetOf(t, ids, config)
+  configure()
+  fleet.write({ 'name.js': `export default () => new Response('one')` })
+  await fleet.push()
+  await Promise.all(ids.map(ready))
+  const [entered, gate] = [join(fleet.root, 'entered'), join(fleet.root, 'gate')]
+  fleet.write({
+    'name.js': `import { existsSync, writeFileSync } from 'node:fs'
+import { setTimeout as sleep } from 'node:timers/promises'
+writeFileSync('${entered}', '')
+while (!existsSync('${gate}')) await sleep(50)
+export default () => new Response('two')`,
+  })
+  const push = fleet.aries('push', '--trial', '0')
+  await until('the new code loads', () => existsSync(entered), PATIENCE_MS)
+  await Promise.all(['f2', 'n2'].map(signal))
+  await until('f2 has ended', async () => !(await isListening(portsOf('f2').admin)), PATIENCE_MS)
+  writeFileSync(gate, '')
+  t.match(await push, { code: 0 })
+  t.equal(await get(portsOf('f1').web, '/'), 'two')
 })
