@@ -44,6 +44,7 @@ import {
   type Place,
 } from './operation.ts'
 import {
+  deadlineOrder,
   limitIn,
   logQuery,
   outputQuery,
@@ -54,8 +55,9 @@ import {
   wholeNumberOf,
   workersQuery,
 } from './queries.ts'
+import { type ReplacedOrders, replacedReport } from './replaced-report.ts'
 import type { RequestDetail } from './request-detail.ts'
-import { jobsText, moveText, schedulesText } from './text.ts'
+import { jobsText, schedulesText } from './text.ts'
 import type { UpstreamInfo } from './upstream-info.ts'
 
 const PAGE_WORKERS = 100
@@ -250,12 +252,6 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
     }),
     timeoutMs: 80_000,
     awaitsResponses: true,
-    command: {
-      summary: 'move a worker to another node while it serves',
-      params: { to: ['<node>', 'id of the target node'] },
-      example: 'aries move counter/a n3',
-      text: moveText,
-    },
   }),
   freeze: operation({
     http: 'POST /api/workers/{class}/{key}/freeze',
@@ -494,7 +490,9 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
   drain: operation({
     http: 'POST /api/nodes/{id}/drain',
     place: 'named-node',
-    does: 'Drains a node: moves all its workers to other nodes and places no new ones there. Responds when the drain is complete, which with `finishTimeoutMs` includes the running responses.',
+    does: 'Drains a node: moves all its workers to other nodes and places no new ones there. Responds when the drain is complete, which with `finishTimeoutMs` includes the running responses. With `"forRestart":true`, the next `aries restart` ends the drain.',
+    params: ({ body }): { forRestart?: true } =>
+      body['forRestart'] === true ? { forRestart: true } : {},
     answers: answer<DrainReport>(
       'The number of workers moved, and the workers that could not be moved, with the reason. `responses` still run there, and `cut` responses were cut.',
     ),
@@ -508,6 +506,24 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
     does: 'Counts the responses that deploys, moves and stops have cut, and those that old processes still finish. `aborted` has the turns and host processes that rollbacks, undos and forced pushes have ended.',
     answers: answer<readonly ResponsesInfo[]>('The counts of each node.'),
     errors: [],
+  }),
+  deadline: operation({
+    http: 'POST /api/nodes/{id}/deadline',
+    place: 'named-node',
+    does: 'Carries out `--finish-timeout`: the waits for running work on this node end in `leftMs`. That holds for the waits that run now, and for those that begin in the next 10 s. Repeat the request with the same `command` to extend those 10 s, and add `"isOver":true` to end them. With `"worker":"chat/anna"`, only that worker is affected.',
+    answers: answer<Empty>('An empty object.'),
+    body: '{"command":"any-unique-text","leftMs":30000}',
+    errors: onNode,
+    params: ({ body }) => deadlineOrder(body),
+  }),
+  frontDeadline: operation({
+    http: 'POST /api/fronts/{id}/deadline',
+    place: 'member',
+    does: 'Sets the same deadline for the waits of this front and of its replaced processes. Available only on the admin port of that front.',
+    answers: answer<Empty>('An empty object.'),
+    body: '{"command":"any-unique-text","leftMs":30000}',
+    errors: ['ARIES_E_BAD_REQUEST'],
+    params: ({ body }) => deadlineOrder(body),
   }),
   forceDrain: operation({
     http: 'POST /api/nodes/{id}/force-drain',
@@ -641,16 +657,30 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
         ? { count }
         : refuse('`count` must be a whole number above 0'),
   }),
+  reportReplaced: operation({
+    http: 'POST /api/fronts/{id}/replaced',
+    place: 'member',
+    does: 'A replaced process of this front reports its running work here every second, for the status, the metrics and the memory limits of the front.',
+    answers: answer<ReplacedOrders>(
+      'The time that the process has left, and the draining upstreams.',
+    ),
+    errors: ['ARIES_E_BAD_REQUEST'],
+    body: '{"pid":4711,"waitedMs":0,"leftMs":0,"memoryBytes":0,"totals":{},"routes":[],"targets":[],"upstreams":{},"isOver":true}',
+    params: ({ body }) => replacedReport(body),
+  }),
   drainFront: operation({
     http: 'POST /api/fronts/{id}/drain',
     place: 'member',
-    does: 'Hands the virtual IPs of this front to other fronts, with their connections. The front takes no virtual IP until it is undrained or started again. With `optional`, an address stays if its move would cut slow responses. Available only on the admin port of that front.',
+    does: 'Hands the virtual IPs of this front to other fronts, with their connections. The front takes no virtual IP until it is undrained or started again. With `optional`, an address stays if its move would cut slow responses. With `forRestart`, the next `aries restart` ends the drain. Available only on the admin port of that front.',
     answers: answer<FrontDrainReport>(
       'For each address, its new holder, and how many connections of each kind moved or ended. If an address has a `failure`, the front stays in use.',
     ),
     errors: ['ARIES_E_BAD_REQUEST'],
     body: '{"optional":false}',
-    params: ({ body: { optional } }) => ({ optional: optional === true }),
+    params: ({ body }) => ({
+      optional: body['optional'] === true,
+      forRestart: body['forRestart'] === true,
+    }),
   }),
   forceDrainFront: operation({
     http: 'POST /api/fronts/{id}/force-drain',

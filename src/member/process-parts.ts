@@ -68,6 +68,8 @@ export function createAdminServer<Figures>(
     | 'overview'
     | 'replace'
     | 'countCutResponses'
+    | 'setDeadline'
+    | 'countReplaced'
     | 'addresses'
     | 'refreshStatus'
     | 'checkCode'
