@@ -2,12 +2,17 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { milliseconds } from '../../admin/text.ts'
 import { refuse } from '../shared/manifest.ts'
+import type { Steps } from '../shared/steps.ts'
 import type { Cluster, Reached } from './cluster.ts'
 import { between, complaintOf, requestsOf } from './verdict.ts'
 
 /** How long the fronts are watched before the trial. Their shards report once a second. */
 const BEFORE_MS = 3_000
 const ROUND_MS = 500
+
+type Reading = ReturnType<Steps['traffic']>
+
+const NO_READING: Reading = { routes: {}, targets: {}, recent: [], isStaged: false }
 
 interface FrontTrial {
   readonly cluster: Cluster
@@ -24,10 +29,25 @@ export async function tryOnFront(trial: FrontTrial): Promise<void> {
   // A stopping front may end at any moment.
   const fronts = trial.fronts.filter(({ state }) => !state.stopPhase)
   const push = { token: cluster.token, release }
-  const read = () => cluster.each(fronts, ({ client }) => client.call('traffic', push))
+  const last = new Map<Reached, Reading>()
+  const stopped = new Set<Reached>()
+  const readOne = async (each: Reached): Promise<Reading> => {
+    if (stopped.has(each)) return last.get(each) ?? NO_READING
+    try {
+      return last.set(each, await each.client.call('traffic', push)).get(each)!
+    } catch (error) {
+      if (!(await cluster.isStopping(each))) throw error
+      stopped.add(each)
+      return readOne(each)
+    }
+  }
+  const read = () => cluster.each(fronts, readOne)
+  const tryOnOthers = () =>
+    tryOnFront({ ...trial, fronts: fronts.filter((each) => !stopped.has(each)) })
   const first = await read()
   await sleep(BEFORE_MS, undefined, { signal })
   const start = await read()
+  if (stopped.size > 0) return tryOnOthers()
   const before = start.map((counts, i) => between(first[i]!, counts))
   // Rare requests may have missed those seconds.
   const loads = before.map((each, i) => requestsOf(each) + Math.min(0.5, start[i]!.recent.length))
@@ -47,6 +67,7 @@ export async function tryOnFront(trial: FrontTrial): Promise<void> {
   for (const endMs = performance.now() + durationMs; performance.now() < endMs; ) {
     await sleep(ROUND_MS, undefined, { signal })
     const now = await read()
+    if (stopped.has(front)) return tryOnOthers()
     if (!now[chosen]!.isStaged)
       refuse(`${front.id} has restarted during its trial of the new configuration; push again`)
     const during = now.map((counts, i) => between(staged[i]!, counts))
