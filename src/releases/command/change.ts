@@ -289,6 +289,13 @@ export class Change {
       [settings, ...Object.values(routes)].some((list) => list.length > 0)
     if (this.#running('front', isChanged).length > 0) this.#frontTrialMs = trialMs / 2
     await this.#tryCode(trialMs)
+    // Only a node can compare the older code with the stored states.
+    const hasStore = this.#cluster.members.some(({ state }) => state.hasStore)
+    const hasNode = this.#cluster.members.some(({ role }) => role === 'node')
+    if (this.#plan.goesBack && hasStore && !hasNode)
+      refuse(
+        'no node takes part, so it is not known whether that release can read the stored states; run the rollback again when a node answers',
+      )
     await this.#tryFronts(this.#tools.signal)
   }
 

@@ -5,7 +5,7 @@ import { jsonAnswer, RawAnswer } from '../../admin/handlers.ts'
 import { liftTimeLimit } from '../../admin/request-limit.ts'
 import { AriesError } from '../../base/errors.ts'
 import { parseJsonObject, readBody } from '../../wire/read-body.ts'
-import { ledgerSchema, termsSchema } from '../shared/ledger.ts'
+import { ledgerSchema, rankOf, termsSchema } from '../shared/ledger.ts'
 import { refuse } from '../shared/manifest.ts'
 import type { Steps, StreamStep } from '../shared/steps.ts'
 import type { Follower } from './follower.ts'
@@ -34,7 +34,7 @@ const JSON_STEPS: {
   readonly [S in keyof Steps]: (follower: Follower, input: Input) => Result<S> | Promise<Result<S>>
 } = {
   state: (follower, { asksStore }) => follower.state(asksStore),
-  newer: ({ ledger }, { version }) => (ledger.version > version ? { ledger } : {}),
+  newer: ({ ledger }, { version }) => (rankOf(ledger) > version ? { ledger } : {}),
   heartbeat: (follower, { token, isOver }) => ({ replacedBy: follower.heartbeat(token, isOver) }),
   decide: async (follower, { ledger }) => ({
     isWritten: await follower.copy.decide(ledger ?? malformed()),

@@ -15,6 +15,7 @@ import {
   madeFinal,
   migrating,
   newest,
+  rankOf,
   runningAttempt,
   type Terms,
 } from '../shared/ledger.ts'
@@ -71,10 +72,10 @@ export class Follower {
   #stage: Stage | undefined
   /** Changes of what the member runs, one at a time. */
   #changes: Promise<unknown> = Promise.resolve()
-  #settledVersion = -1
-  /** The version of the ledger whose cluster file could not be fetched, and is not needed. */
-  #spareMapVersion = -1
-  #trouble: { readonly why: string; readonly version: number; readonly atMs: number } | undefined
+  #settledRank = -1
+  /** The rank of the ledger whose cluster file could not be fetched, and is not needed. */
+  #spareMapRank = -1
+  #trouble: { readonly why: string; readonly rank: number; readonly atMs: number } | undefined
   readonly #stopping = new AbortController()
 
   constructor(init: FollowerInit) {
@@ -84,6 +85,10 @@ export class Follower {
     const copy = new LedgerCopy({
       ...init,
       store: () => this.#store,
+      askPeers: async () => {
+        const alive = this.#others.filter(({ isAway }) => !isAway).slice(0, PEERS_ASKED_MAX)
+        await copy.adopt(await newerLedger(alive, this.keys, this.ledger))
+      },
       onChange: () => void this.#settle(),
     })
     this.copy = copy
@@ -194,10 +199,10 @@ export class Follower {
       isWaiting: serving === undefined,
       hasStore: store !== undefined,
       // A member that follows no longer only keeps the ledger, and serves that release after its next start.
-      isSettled: this.#settledVersion === ledger.version || this.#stopping.signal.aborted,
+      isSettled: this.#settledRank === rankOf(ledger) || this.#stopping.signal.aborted,
       stopPhase: serving?.member.stopPhase,
       isReady: serving?.view.self.ready === true,
-      trouble: this.#trouble?.version === ledger.version ? this.#trouble.why : undefined,
+      trouble: this.#trouble?.rank === rankOf(ledger) ? this.#trouble.why : undefined,
       unsaved: this.copy.unsaved,
       releases: await this.folder.releases(),
     }
@@ -342,7 +347,7 @@ export class Follower {
 
   async #follow(): Promise<void> {
     const { signal } = this.#stopping
-    this.#settledVersion = -1
+    this.#settledRank = -1
     while (!signal.aborted) {
       await this.#settle()
       await sleep(ROUND_MS, undefined, { signal, ref: false }).catch(() => undefined)
@@ -355,7 +360,7 @@ export class Follower {
     // Only the store knows how a push has ended whose command was lost before it told any member.
     const store = runningAttempt(this.ledger) && this.#store
     const ledgers = await Promise.all([
-      newerLedger(peers, this.keys, this.ledger.version),
+      newerLedger(peers, this.keys, this.ledger),
       store?.read().then(
         ({ ledger }) => ledger,
         () => undefined,
@@ -371,7 +376,7 @@ export class Follower {
       await this.#listAssets(this.#serving?.member.config)
       const trouble = this.#trouble
       const mustWait =
-        trouble?.version === ledger.version && performance.now() - trouble.atMs < RETRY_MS
+        trouble?.rank === rankOf(ledger) && performance.now() - trouble.atMs < RETRY_MS
       if ((mustWait && this.#refresh) || this.hasOptedOut || this.#stopping.signal.aborted) return
       // The command still leads the members to that release: workers before tasks, and tasks before pages.
       if (this.#refresh && this.#ledAttempt?.isFinal) return
@@ -393,7 +398,7 @@ export class Follower {
             if (!this.copy.unsaved) throw error
           })
         this.#trouble = undefined
-        if (isSettled) this.#settledVersion = ledger.version
+        if (isSettled) this.#settledRank = rankOf(ledger)
       } catch (error) {
         this.#fail(error, ledger)
       }
@@ -413,10 +418,11 @@ export class Follower {
     return attempt && this.commands.has(attempt.token) ? attempt : undefined
   }
 
-  async #fetchAccepted({ accepted, map, version }: Ledger): Promise<void> {
+  async #fetchAccepted(ledger: Ledger): Promise<void> {
+    const { accepted, map } = ledger
     const { local } = this.#record
     const isCurrent = JSON.stringify({ accepted, map }) === JSON.stringify(local)
-    if (isCurrent || this.#spareMapVersion === version) return
+    if (isCurrent || this.#spareMapRank === rankOf(ledger)) return
     const fetch = async (release: string | undefined): Promise<void> => {
       if (release && !this.folder.has(release)) await fetchRelease(this.#fetching(release))
     }
@@ -428,7 +434,7 @@ export class Follower {
       // A rollback keeps the cluster file of a release that this machine may never have been able to store.
       await this.copy.write(() => ({ local: { accepted, map: local.map } }))
       if (local.map?.epoch !== map?.epoch) throw error
-      this.#spareMapVersion = version
+      this.#spareMapRank = rankOf(ledger)
       return
     }
     await this.copy.write(() => ({ local: { accepted, map } }))
@@ -442,16 +448,16 @@ export class Follower {
     if (stage) {
       if (this.#ledAttempt?.token === stage.token) return false
       code?.().cancel()
-    } else if (this.#settledVersion === ledger.version) return true
+    } else if (this.#settledRank === rankOf(ledger)) return true
     while (stage && code?.().isDeploying) await sleep(POLL_MS)
     this.#stage = undefined
-    this.#settledVersion = -1
+    this.#settledRank = -1
     if (stage || !this.#isInForce(accepted, ledger.map)) await this.#apply(accepted, ledger.map)
     if (!code || this.#stopping.signal.aborted) return true
     const { release, hasStranded, isDeploying } = code()
     if (release === member.config.codeRelease && (!hasStranded || isDeploying)) return true
     // The accepted code may be what the next command is about to replace.
-    if (this.#ledAttempt || this.ledger.version !== ledger.version) return false
+    if (this.#ledAttempt || rankOf(this.ledger) !== rankOf(ledger)) return false
     const last = ledger.history.at(-1)
     const isUrgent = last?.isUrgent === true && last.release === accepted
     // The way back from a failed push waits for no response.
@@ -510,13 +516,13 @@ export class Follower {
     await this.copy.write(() => ({ inUse: [...new Set(all)].sort() }))
   }
 
-  #fail(error: unknown, { version }: Ledger): void {
+  #fail(error: unknown, ledger: Ledger): void {
     const why = toAriesError(error).message
     if (why !== this.#trouble?.why)
       this.#init.log.warn(
         `this member cannot serve the release that the cluster has accepted: ${why}`,
       )
-    this.#trouble = { why, version, atMs: performance.now() }
+    this.#trouble = { why, rank: rankOf(ledger), atMs: performance.now() }
   }
 
   #inTurn<T>(change: () => Promise<T>): Promise<T> {

@@ -1,6 +1,6 @@
 /** A member's copy of the ledger: takes newer copies, writes the next version, and keeps the member's record on its disk. */
 import { AriesError, toAriesError } from '../../base/errors.ts'
-import { type Ledger, ledgerSchema, newest, runningAttempt } from '../shared/ledger.ts'
+import { type Ledger, ledgerSchema, newest, rankOf, runningAttempt } from '../shared/ledger.ts'
 import { refuse } from '../shared/manifest.ts'
 import type { MemberRecord, ReleaseFolder } from './folder.ts'
 import type { StoredLedger } from './peers.ts'
@@ -13,6 +13,8 @@ interface LedgerCopyInit {
   readonly record: MemberRecord
   /** Undefined: the cluster has no nodes, or the member does not run yet. */
   readonly store: () => StoredLedger | undefined
+  /** Adopts the newest copy of the other members. */
+  readonly askPeers: () => Promise<void>
   readonly onChange: () => void
 }
 
@@ -38,7 +40,8 @@ export class LedgerCopy {
     const isSame = (other: Ledger): boolean => textOf(other) === textOf(ledger)
     if (store) {
       const { ledger: stored, text } = await store.read()
-      // The store lacks the first push, and a restored backup lacks the last ones.
+      // The store lacks the first push, and a restored backup lacks the last ones. Other members may know more of those.
+      if ((stored?.version ?? 0) < this.ledger.version) await this.#init.askPeers()
       const current = newest([this.ledger, stored])
       const follows = current.version + 1 === ledger.version
       const isWritten = isSame(current) || (follows && (await store.replace(text, ledger)))
@@ -63,7 +66,7 @@ export class LedgerCopy {
   }
 
   async adopt(ledger: Ledger): Promise<void> {
-    if (newest([this.ledger, ledger]).version === this.ledger.version) return
+    if (rankOf(newest([this.ledger, ledger])) === rankOf(this.ledger)) return
     await this.write(({ ledger: own }) => ({ ledger: newest([own, ledger]) }))
     this.#init.onChange()
   }

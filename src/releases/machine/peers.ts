@@ -5,7 +5,7 @@ import { realWorld, sample } from '../../base/world.ts'
 import type { ClusterMap } from '../../config/schema.ts'
 import { adminHostOf } from '../../config/text/places.ts'
 import type { ServingMember } from '../../member/release-follower.ts'
-import { type Ledger, ledgerSchema, newest } from '../shared/ledger.ts'
+import { type Ledger, ledgerSchema, newest, rankOf } from '../shared/ledger.ts'
 import { refuse } from '../shared/manifest.ts'
 import { type Peer, StepClient } from '../shared/steps.ts'
 import type { MemberRecord, ReleaseFolder } from './folder.ts'
@@ -24,12 +24,13 @@ export function peersIn(map: ClusterMap): Peer[] {
   )
 }
 
-/** The newest ledger of the peers that respond, if it is newer than `version`. */
+/** The newest ledger of the peers that respond, if it is newer than `own`. */
 export async function newerLedger(
   peers: readonly Peer[],
   keys: readonly string[],
-  version: number,
+  own: Ledger,
 ): Promise<Ledger> {
+  const version = rankOf(own)
   const ask = async (peer: Peer): Promise<Ledger | undefined> => {
     const client = new StepClient(peer, keys, 'brief')
     try {

@@ -73,10 +73,19 @@ export type Ledger = z.output<typeof ledgerSchema>
 
 export const EMPTY_LEDGER: Ledger = { version: 0, kept: [], history: [] }
 
+/**
+ * Orders the copies of a ledger. A store that has lost a decision may give its version a second time. An acceptance then
+ * wins, because states may have been migrated for it.
+ */
+export function rankOf({ version, history }: Ledger): number {
+  const last = history.at(-1)
+  return version + (last && outcomeWithoutCommand(last) === 'accepted' ? 0.5 : 0)
+}
+
 /** Only ledgers with the origin of the first one count. */
 export function newest(ledgers: readonly (Ledger | undefined)[]): Ledger {
   return ledgers.reduce<Ledger>(
-    (a, b) => (b && b.version > a.version && (a.origin ?? b.origin) === b.origin ? b : a),
+    (a, b) => (b && rankOf(b) > rankOf(a) && (a.origin ?? b.origin) === b.origin ? b : a),
     EMPTY_LEDGER,
   )
 }

@@ -86,6 +86,7 @@ interface OfPush {
 /** The steps whose input and result are JSON. */
 export interface Steps {
   state(input: { asksStore?: boolean }): MemberState
+  /** `version`: `rankOf` the ledger that the caller has. */
   newer(input: { version: number }): { ledger?: Ledger }
   /** `replacedBy`: who has begun another push or rollback since. */
   heartbeat(input: { token: string; isOver?: boolean }): { replacedBy?: string | undefined }
