@@ -1,7 +1,9 @@
 import type { Readable } from 'node:stream'
 import { formatAddress } from '../base/address.ts'
 import { AriesError } from '../base/errors.ts'
+import { type DeadlineOrder, FinishTime } from '../base/finish-time.ts'
 import { formatWorkerId, type WorkerId } from '../base/identity.ts'
+import { realWorld } from '../base/world.ts'
 import { DEV } from '../config/running.ts'
 import type { Config } from '../config/schema.ts'
 import { virtualAddressesOf } from '../config/virtual-addresses.ts'
@@ -48,6 +50,8 @@ export class ClusterView {
   readonly #membership: Membership
   readonly #peers: Peers<NodeCalls>
   readonly #init: ClusterViewInit
+  /** Knows the deadlines that this member has passed on, because they may be later than the setting. */
+  readonly #finishTime = new FinishTime(realWorld.clock, () => this.#init.config().finishTimeoutMs)
 
   constructor(deps: { membership: Membership; peers: Peers<NodeCalls> }, init: ClusterViewInit) {
     this.#membership = deps.membership
@@ -79,8 +83,9 @@ export class ClusterView {
   async #passOn(name: NodeOperation, params: object, missing?: Set<string>): Promise<unknown> {
     const operation: Operation = OPERATIONS[name]
     const { place, awaitsResponses } = operation
+    if (name === 'deadline') this.#finishTime.order(params as DeadlineOrder)
     // First the responses from before the command, then those that began meanwhile, and then an application saves.
-    const waitMs = awaitsResponses ? 3 * (this.#init.config().finishTimeoutMs ?? 0) : 0
+    const waitMs = awaitsResponses ? 3 * this.#finishTime.longestMs : 0
     const timeoutMs = operation.timeoutMs && operation.timeoutMs + waitMs
     if (place === 'all-nodes') {
       const answers = await this.#gather(name, params, missing, this.#present(), timeoutMs)

@@ -38,6 +38,17 @@ export class FinishTime {
     this.#settingMs = settingMs
   }
 
+  get settingMs(): number | undefined {
+    return this.#settingMs()
+  }
+
+  /** No wait that begins now takes longer. */
+  get longestMs(): number {
+    const nowMs = this.#clock.nowMs()
+    const leftMs = Array.from(this.#deadlines.values(), ({ atMs }) => Math.ceil(atMs - nowMs))
+    return Math.max(this.#settingMs() ?? 0, ...leftMs)
+  }
+
   order({ command, leftMs, worker, isOver }: DeadlineOrder): void {
     const nowMs = this.#clock.nowMs()
     const known = this.#deadlines.get(command)

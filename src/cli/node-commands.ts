@@ -15,6 +15,7 @@ import {
 } from '../admin/text.ts'
 import type { DrainReport } from '../wire/rpc.ts'
 import { type AdminClient, changing, withClient } from './admin/client.ts'
+import { withDeadline } from './admin/deadline.ts'
 import { cutText, waitText } from './admin/running-work.ts'
 import {
   drainFront,
@@ -23,7 +24,7 @@ import {
   sharingFronts,
   undrainFront,
 } from './front-commands.ts'
-import type { ReadOptions } from './terminal/options.ts'
+import type { FinishOptions, ReadOptions } from './terminal/options.ts'
 import { EXIT, ignoreClosedOutput, print, printJson } from './terminal/output.ts'
 import { withProgress } from './terminal/progress.ts'
 import { runCancellable } from './terminal/signals.ts'
@@ -55,7 +56,10 @@ function loadAgeText({ loadAgeMs }: ClusterMember): string {
 }
 
 /** `aries drain <member>`: resolves with the exit code, 1 when workers, jobs or addresses remain there, or responses were out of time. */
-export async function drain(id: string, options: ReadOptions & { force?: true }): Promise<number> {
+export async function drain(
+  id: string,
+  options: FinishOptions & { force?: true },
+): Promise<number> {
   ignoreClosedOutput()
   if (options.force) return (await import('./forced-drain.ts')).forceDrain(id, options)
   return runCancellable(`cancelled: ${id} is back in use`, async (cancelSignal) => {
@@ -64,7 +68,11 @@ export async function drain(id: string, options: ReadOptions & { force?: true })
       async (client, members, info) => {
         const front = sharingFronts(info).find((each) => each.id === id)
         const cordoned = members.some((member) => member.id === id && member.cordoned)
-        if (front === undefined) return drainNode(client, { id, cordoned }, cancelSignal)
+        if (front === undefined) {
+          return withDeadline(options, { isAddressed: (member) => member.id === id }, () =>
+            drainNode(client, { id, cordoned }, cancelSignal),
+          )
+        }
         const drained = await drainFront(front)
         if (cancelSignal.aborted) await undrainFront(front)
         return drained

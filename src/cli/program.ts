@@ -374,7 +374,7 @@ All nodes switch at once. Slow turns finish, unless their class hangs. With --fo
     .addOption(
       new Option(
         '--cancel',
-        'undo the code that is on trial, or stop a deploy that waits for responses',
+        'undo the code that is on trial, or stop a deploy that waits for responses; with --finish-timeout, also end old processes',
       ).conflicts(['trial', 'node']),
     )
     .addOption(FINISH_TIMEOUT)
@@ -383,7 +383,8 @@ New processes load the modules, and the workers move into them while they serve.
 New tasks serve when the workers of all nodes have the new code. If another deploy runs, it waits for it.
 
 Without a trial, nodes are deployed one after another, and on each node one worker of each class moves
-first. The deploy stops at the first failure, and workers that have not moved stay on the old code.
+first. A node that only waits for responses does not hold up the next. The deploy stops at the first
+failure, and workers that have not moved stay on the old code.
 
 With a trial, a twentieth of the workers gets the new code first, then all work. Ctrl-C undoes it.
 The trial goes on if the command ends otherwise. See docs/reference/deploys.md.`)

@@ -13,7 +13,7 @@ import {
   table,
 } from '../admin/text.ts'
 import { dateOf } from '../base/certificate.ts'
-import type { NodeStatusInfo } from '../wire/rpc.ts'
+import type { NodeStatusInfo, ProcessInfo } from '../wire/rpc.ts'
 import { warnOfMissingFronts, withClient, withMember } from './admin/client.ts'
 import type { ReadOptions } from './terminal/options.ts'
 import { print, printJson } from './terminal/output.ts'
@@ -125,12 +125,19 @@ function membersTable(
 function processesOf(member: NodeStatusInfo, withGeneration: boolean): string {
   const by = member.sockets === 'io_uring' ? ' with io_uring' : ''
   const own = `${member.role} ${member.pid}${by}`
-  const children = member.processes.map(({ role, pid, port, restarts, generation }) => {
+  const children = member.processes.map(({ role, pid, port, restarts, generation, finishing }) => {
+    if (finishing)
+      return `old ${role} ${pid} (${finishingText(finishing)}), generation ${generation}`
     const again = restarts === 0 ? '' : ` (${count(restarts, 'restart')})`
     const code = withGeneration ? `, generation ${generation}` : ''
     return `${role} ${pid}${port === 0 ? '' : ` at ${port}`}${again}${code}`
   })
   return [own, ...children].join(', ')
+}
+
+function finishingText({ responses, leftMs }: NonNullable<ProcessInfo['finishing']>): string {
+  const left = leftMs === undefined ? 'no time limit' : `${Math.ceil(leftMs / 1_000)} s left`
+  return `${count(responses, 'response')}, ${left}`
 }
 
 function noteLine(note: string): string {

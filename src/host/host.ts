@@ -4,6 +4,7 @@ import type { Socket } from 'node:net'
 import type { CommandCall, CommandParams } from '../admin/operations.ts'
 import { killSelf } from '../base/child-process.ts'
 import { AriesError, toAriesError } from '../base/errors.ts'
+import { type DeadlineOrder, FinishTime } from '../base/finish-time.ts'
 import { formatWorkerId, type WorkerId } from '../base/identity.ts'
 import { type MemberCredentials, Tokens } from '../base/keys.ts'
 import type { Logger } from '../base/log.ts'
@@ -44,6 +45,7 @@ import { operatorMail, setFrozen, stopMail } from './worker/lifecycle-mail.ts'
 import { versionOf } from './worker/migrate.ts'
 import { ObservedTurns, type ObserveOrder } from './worker/observed-turns.ts'
 import type { DropReason, OpenWorker } from './worker/open-worker.ts'
+import { hasTurnFrom } from './worker/running-work.ts'
 import type { LastTurn } from './worker/state-reader.ts'
 import { Committer } from './worker/turns/committer.ts'
 import { runningWorker, type Turn } from './worker/turns/turn.ts'
@@ -102,6 +104,9 @@ export class Host {
   readonly #hung = new HungTurns()
   readonly #tokens: Tokens
   readonly #links: Links
+  readonly #finishTime: FinishTime
+  /** Set when the setting has changed since the start of the process. */
+  #finishTimeoutMs: number | undefined
   #stopped = false
 
   constructor(deps: HostDeps, setup: HostSetup) {
@@ -120,6 +125,7 @@ export class Host {
     )
     this.applications = applications
     this.#committer = new Committer({ store, log, clock }, setup)
+    this.#finishTime = new FinishTime(clock, () => this.#finishTimeoutMs)
     const table = new WorkerTable(
       {
         store,
@@ -132,6 +138,7 @@ export class Host {
         list: (from, page) => this.#calls.list(from, page),
         onDropped: (worker, why) => this.#onDropped(worker, why),
         onCut: (why) => controlLoop.tell('cut', { count: 1, why }),
+        finishTime: this.#finishTime,
         onAdded: (worker) => {
           this.#feeds.opened(worker)
           this.#sessions.restoreAll(worker)
@@ -399,6 +406,15 @@ export class Host {
     move: (order: MoveOrder) => this.#moves.move(order),
     'busy-workers': ({ commandAgeMs }: { commandAgeMs: number }) =>
       this.#moves.busyWorkers(commandAgeMs),
+    /** Whether a turn runs whose request arrived at least so long ago. */
+    'has-turn': ({ ageMsMin }: { ageMsMin: number }) => {
+      const beforeMs = this.#deps.clock.nowMs() - ageMsMin
+      return [...this.#table.awake.values()].some((worker) => hasTurnFrom(worker, beforeMs))
+    },
+    deadline: (order: DeadlineOrder) => this.#finishTime.order(order),
+    'finish-timeout': ({ finishTimeoutMs }: { finishTimeoutMs: number | undefined }) => {
+      this.#finishTimeoutMs = finishTimeoutMs
+    },
     responses: (query: ResponseQuery) => this.responses(query),
     cut: ({ why, ageMsMin }: { why: string; ageMsMin: number }) => this.cutResponses(why, ageMsMin),
     /** See `Applications.prepare`. */

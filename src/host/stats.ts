@@ -10,7 +10,7 @@ import type { Moves } from './moves/moves.ts'
 import type { StandbyFeeds } from './moves/standby-feeds.ts'
 import type { HostSessions } from './sessions/sessions.ts'
 import type { OpenWorker } from './worker/open-worker.ts'
-import { staysFor } from './worker/running-work.ts'
+import { hasLongWork, staysFor, yields } from './worker/running-work.ts'
 import type { Sleeper } from './worker/sleepers.ts'
 import type { CpuRates } from './worker/turns/meter.ts'
 import type { WorkerTable } from './worker/worker-table.ts'
@@ -124,6 +124,7 @@ export class StatsSampler {
     const { traffic } = meter
     const broughtBytes = Math.round(meter.broughtBytes)
     const stays = staysFor(worker, nowMs)
+    const yielding = stays && yields(worker, nowMs)
     return {
       class: worker.id.class,
       key: worker.id.key,
@@ -146,6 +147,8 @@ export class StatsSampler {
       ...(worker.isVacant ? { vacant: true } : {}),
       ...(cannotMove ? { cannotMove } : {}),
       ...(stays ? { staysFor: stays } : {}),
+      ...(yielding ? { yields: yielding } : {}),
+      ...(hasLongWork(worker, nowMs) ? { hasLongWork: true } : {}),
       ...(standby ? { standby } : {}),
       ...(traffic.length > 0 ? { traffic } : {}),
     }

@@ -32,6 +32,7 @@ type OwnStatus = Pick<
   | 'sockets'
   | 'requestsPerSecond'
   | 'runningJobs'
+  | 'waitingDeploy'
   | 'storeOutage'
   | 'addresses'
   | 'isDrained'

@@ -84,7 +84,7 @@ export class Drain {
       if (!this.#deps.open.has(id) || this.#deps.mover.isMoving(id)) return
       taken.add(name)
       if (wait && (await wait.isBusy(id)) && (await this.#isTaken(id)))
-        await stepAside(wait.wait(id))
+        await stepAside(wait.wait(id).then(() => undefined))
       if (!this.#deps.open.has(id)) {
         taken.delete(name)
         return
@@ -156,7 +156,7 @@ export class Drain {
       } else {
         sent.add(decision.chosen, work)
         try {
-          await this.#deps.mover.move(id, decision.chosen, decision, wait)
+          await this.#deps.mover.move(id, decision.chosen, decision, { wait })
           return undefined
         } catch (error) {
           if (!this.#deps.open.has(id)) return undefined

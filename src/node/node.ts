@@ -34,6 +34,7 @@ export class Node {
   readonly #storeUrl: string
   /** That of the member, with the classes that once had schedules. */
   #config: Config
+  #preparesStop = false
 
   constructor(deps: NodeDeps, init: NodeInit) {
     this.#deps = deps
@@ -151,6 +152,9 @@ export class Node {
       this.#deps.store.setUrl?.(store)
       children.setStore(store)
     }
+    const { finishTimeoutMs } = config
+    if (finishTimeoutMs !== this.#config.finishTimeoutMs)
+      children.hosts.tellAll('finish-timeout', { finishTimeoutMs })
     const classes = withFormerlyScheduled(this.#config.classes, config.classes)
     this.#config = { ...config, classes }
     children.declare(this.#config)
@@ -171,17 +175,18 @@ export class Node {
   }
 
   async drain(): Promise<DrainReport> {
-    const { admission, runningWork } = this.#parts
+    const { admission, runningWork, finishTime } = this.#parts
     const { clock } = this.#deps.world
+    const commandMs = clock.nowMs()
     const cutBefore = runningWork.cut
     const report = await this.#moveOff()
     const movedMs = clock.nowMs()
     const isWanted = (): boolean => admission.draining
     const isBlocked =
       report.left.length === 0 &&
-      (await runningWork.finish({ isEmpty: !this.isAlone, isWanted })).isBlocked
+      (await runningWork.finish({ commandMs, isEmpty: !this.isAlone, isWanted })).isBlocked
     const ms = report.ms + Math.round(clock.nowMs() - movedMs)
-    const mayFinish = this.#config.finishTimeoutMs !== undefined
+    const mayFinish = finishTime.endOf(commandMs) !== undefined
     const responses = mayFinish ? 0 : await runningWork.count()
     const cut = runningWork.cut - cutBefore
     return {
@@ -198,12 +203,15 @@ export class Node {
   /** Before a planned stop: moves the workers away, and waits for running responses while the node still serves. */
   async prepareStop(): Promise<void> {
     const { open, waits, runningWork } = this.#parts
+    const commandMs = this.#deps.world.clock.nowMs()
+    this.#preparesStop = true
     if (!this.isAlone) {
       const moving = this.#moveOff().then(() => true)
       for (let spentMs = 0; spentMs < STOP_DRAIN_MS; spentMs += waits.isWaiting ? 0 : STOP_CHECK_MS)
         if (await Promise.race([moving, sleep(this.#deps.world.clock, STOP_CHECK_MS)])) break
     }
-    await runningWork.finish({ isEmpty: !this.isAlone && open.count === 0, isWanted: () => true })
+    const isEmpty = !this.isAlone && open.count === 0
+    await runningWork.finish({ commandMs, isEmpty, isWanted: () => true })
   }
 
   async #moveOff(): Promise<DrainReport> {
@@ -264,6 +272,7 @@ export class Node {
         this.#parts.scaler.note,
         deploy.note,
         this.#parts.runningWork.note,
+        this.#preparesStop && 'it is stopping',
         admission.draining && 'draining',
         admission.cordoned && 'cordoned',
         minority &&
@@ -277,7 +286,8 @@ export class Node {
       ...(oldSnapshot && { oldSnapshot }),
       ...(deploy.warnings.length > 0 && { codeWarnings: deploy.warnings }),
       ...(lease.trouble !== undefined && { storeOutage: this.#parts.outage.status }),
-      processes: [...children.infos, ...jobs.infos],
+      ...(deploy.waiting !== undefined && { waitingDeploy: deploy.waiting }),
+      processes: [...this.#parts.oldProcesses.describe(children.infos), ...jobs.infos],
     })
   }
 

@@ -28,7 +28,7 @@ import { notOwner } from './ownership/search.ts'
 import type { NodeParts } from './parts.ts'
 import type { OpenEntry } from './processes/open-workers.ts'
 import type { RpcHandlers } from './rpc-server.ts'
-import { GRACE_MS } from './running-work/running-work.ts'
+import { GRACE_MS } from './running-work/old-processes.ts'
 
 /** How often a command follows a worker that moves away or is released meanwhile. */
 const FOLLOW_TRIES_MAX = 5
@@ -59,30 +59,35 @@ const FUNCTIONS: NodeFunctions = {
   move: async ({ placer, mover, peers, open, waits, node }, params) => {
     const [id, to] = [workerId(params), String(params.to)]
     // A target that takes no workers is reported at once.
-    const wait = waits.begin(() => to !== node.id && placer.exclusion(to) === undefined)
+    const wait = waits.begin(() => to !== node.id && placer.exclusion(to) === undefined, {
+      worker: id,
+    })
     await wait?.untilFree(id)
     await placer.prepare(id)
     // A node of 0.5 lacks the call. The move reports all other trouble.
     if (placer.exclusion(to) === undefined) await peers.call(to, 'keep', id).catch(() => undefined)
     if (!open.has(id)) throw notOwner(id, undefined)
-    return mover.move(id, to, placer.decided(id, to, 'operator'), wait)
+    return mover.move(id, to, placer.decided(id, to, 'operator'), { wait })
   },
   jobsubmit: async ({ jobs }, spec) => jobs.submit(jobSpec(spec)),
   job: async ({ jobs }, { id }) => jobs.info(jobId(id)),
   jobkill: async ({ jobs }, { id, signal }) =>
     jobs.kill(jobId(id), signal === undefined ? undefined : signalOf(signal)),
   drain: async ({ node }) => node.drain(),
-  deadline: async ({ finishTime }, order) => {
-    finishTime.order(deadlineOrder(order))
+  deadline: async ({ finishTime, children }, params) => {
+    const order = deadlineOrder(params)
+    finishTime.order(order)
+    children.hosts.tellAll('deadline', order)
     return {}
   },
-  responses: async ({ node, runningWork, slowTurns, config }) => [
+  responses: async ({ node, runningWork, oldProcesses, slowTurns, config }) => [
     {
       node: node.id,
       finishing: await runningWork.count({ isOld: true }),
       cut: runningWork.cut,
       aborted: slowTurns.aborted,
       finishTimeoutMs: config().finishTimeoutMs ?? GRACE_MS,
+      ...(oldProcesses.leftMs !== undefined && { leftMs: oldProcesses.leftMs }),
     },
   ],
   deploy: async ({ node, deploy }, params) => {
@@ -145,12 +150,15 @@ async function run(
   params: CommandParams,
   triesLeft = FOLLOW_TRIES_MAX,
 ): Promise<unknown> {
-  const { place, timeoutMs } = OPERATIONS[name]
+  const { place, timeoutMs, awaitsResponses } = OPERATIONS[name]
   const runHere = FUNCTIONS[name as keyof NodeFunctions]
   if (place !== 'owner' && place !== 'turn') return runHere(deps, params as never)
   const id = workerId(params)
   const owner = await ownerOf(deps, id)
-  if (owner !== deps.node.id) return deps.peers.call(owner, name, params, { timeoutMs })
+  if (owner !== deps.node.id) {
+    const waitMs = awaitsResponses ? deps.finishTime.longestMs : 0
+    return deps.peers.call(owner, name, params, { timeoutMs: timeoutMs && timeoutMs + waitMs })
+  }
   try {
     if (place === 'owner') return await runHere(deps, params as never)
     const entry = deps.open.get(id)

@@ -183,20 +183,19 @@ export function nodeParts(
   member.onTokens = () => children.setTokens(tokens.current)
   const { hosts, pools } = children
   const { clock } = world
-  const finishTimeoutMs = (): number | undefined => config().finishTimeoutMs
-  const finishTime = new FinishTime(clock, finishTimeoutMs)
+  const finishTime = new FinishTime(clock, () => config().finishTimeoutMs)
   const waits: MoveWaits = new MoveWaits({
     open,
     clock,
-    finishTimeoutMs,
+    finishTime,
     isPressed: () => memory.note !== undefined || sickLeave.isOut || admission.stopping,
   })
   const runningWork: RunningWork = new RunningWork(
-    { node, hosts, pools, waits, log, clock, finishTimeoutMs },
+    { node, hosts, pools, waits, log, clock, finishTime },
     init.cutResponses ?? 0,
   )
   const isMemoryShort = (): boolean => memory.isMachineFull
-  const oldProcesses = new OldProcesses({ hosts, pools, clock, finishTimeoutMs, isMemoryShort })
+  const oldProcesses = new OldProcesses({ hosts, pools, clock, finishTime, isMemoryShort })
   const migrations = () => member.releases?.migrations
   const newerCode = new NewerCode({ hosts, pools, images, store, migrations }, config)
   store.onFailover?.(() => hosts.tellAll('store-failover'))
@@ -555,6 +554,7 @@ export function nodeParts(
     drain,
     waits,
     runningWork,
+    oldProcesses,
     finishTime,
     sickLeave,
     deploy,

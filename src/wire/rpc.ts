@@ -114,6 +114,10 @@ export interface WorkerInfo extends WorkerId {
   readonly cannotMove?: string
   /** Why rebalancing leaves it where it is: a move would restart its application, take its state from a running response, or wait for a long event. */
   readonly staysFor?: 'application' | 'response' | 'event'
+  /** With `staysFor`: a full node may move it all the same. `later`: once its responses have had `finishTimeoutMs`. */
+  readonly yields?: 'now' | 'later'
+  /** A turn, an event or work of `waitUntil` has run for half a second. */
+  readonly hasLongWork?: true
   /** The peers it exchanges the most messages with: other workers, tasks and fronts. */
   readonly traffic?: readonly WorkerTraffic[]
 }
@@ -249,6 +253,8 @@ export interface ResponsesInfo {
   /** Those that still run in processes with old code, and the time that such a process gets. */
   readonly finishing: number
   readonly finishTimeoutMs: number
+  /** The time until the last of those processes is ended. Absent before 0.9.0. */
+  readonly leftMs?: number
   /** Absent before 0.9.0. */
   readonly aborted?: Aborted
 }
@@ -377,6 +383,8 @@ export interface ProcessInfo {
   readonly worker?: string
   /** A spare that has just started and is still warming up: a failover to it takes slightly longer. */
   readonly rehearsing?: true
+  /** Set if the process only finishes its responses. Without `leftMs`, it has no time limit. */
+  readonly finishing?: { readonly responses: number; readonly leftMs?: number }
   /** Of a shared host, with several `host.processes`. */
   readonly host?: HostInfo
 }
@@ -420,6 +428,8 @@ export interface NodeStatusInfo {
   readonly mapEpoch: number
   /** Recent rate of task requests and worker turns; absent for a front. */
   readonly requestsPerSecond?: number
+  /** The generation of a deploy that has nothing left to do on this node but to wait for running work. */
+  readonly waitingDeploy?: number
   /** Jobs that run there; absent for a front. */
   readonly runningJobs?: number
   /** Of a node: the median time of its commits in the last seconds. Absent: it had none. */

@@ -22,7 +22,12 @@ async function orderOf(run: (moves: DeployMoves) => Promise<unknown>): Promise<s
     open.opened(host, id, 2)
   }
   const mover = { moveInto, isMoving: () => false, closeUndeclared: () => false }
-  const init = { concurrency: () => 1, isHurried: () => false, mayWait: () => false }
+  const init = {
+    concurrency: () => 1,
+    isHurried: () => false,
+    mayWait: () => false,
+    mayDeferTests: () => true,
+  }
   await run(new DeployMoves({ open, mover, hosts, world: realWorld } as never, init))
   return moved
 }
@@ -37,8 +42,8 @@ async function mostMovesOf(hangsFrom: number): Promise<number> {
   let [begun, running, most] = [0, 0, 0]
   const figuresOf = (name: string) =>
     begun >= hangsFrom && /\/\d$/.test(name)
-      ? { cannotMove: 'a turn has run for 2 s', staysFor: 'event' }
-      : { cannotMove: begun > 0 ? 'it is moving to n1' : undefined }
+      ? { cannotMove: 'a turn has run for 2 s', hasLongWork: true }
+      : { cannotMove: begun > 0 ? 'it is moving to n1' : undefined, staysFor: 'response' }
   const old = { generation: 1, workers: { ...workers, get: figuresOf } } as unknown as HostProcess
   const open = new OpenWorkers()
   for (let key = 0; key < 100; key++) open.opened(old, { class: 'order', key: `${key}` }, 1)
@@ -51,7 +56,12 @@ async function mostMovesOf(hangsFrom: number): Promise<number> {
   }
   const mover = { moveInto, isMoving: () => false, closeUndeclared: () => false }
   const world = { clock: { ...realWorld.clock, nowMs: () => 100 * begun } }
-  const init = { concurrency: () => 8, isHurried: () => true, mayWait: () => false }
+  const init = {
+    concurrency: () => 8,
+    isHurried: () => true,
+    mayWait: () => false,
+    mayDeferTests: () => true,
+  }
   await new DeployMoves({ open, mover, hosts, world } as never, init).all(NEW, new Stop())
   return most
 }
@@ -66,7 +76,7 @@ t.test('a rollback goes on when turns begin to hang in all its places for moves'
   const begun: string[] = []
   const hung = Promise.withResolvers<void>()
   const figuresOf = (name: string) =>
-    begun[0] === name ? { cannotMove: 'a turn has run for 2 s', staysFor: 'event' } : {}
+    begun[0] === name ? { cannotMove: 'a turn has run for 2 s', hasLongWork: true } : {}
   const old = { generation: 1, workers: { ...workers, get: figuresOf } } as unknown as HostProcess
   const open = new OpenWorkers()
   for (const key of ['a', 'b']) open.opened(old, { class: 'order', key }, 1)
@@ -75,7 +85,12 @@ t.test('a rollback goes on when turns begin to hang in all its places for moves'
     open.opened(host, id, 2)
   }
   const mover = { moveInto, isMoving: () => false, closeUndeclared: () => false }
-  const init = { concurrency: () => 1, isHurried: () => true, mayWait: () => false }
+  const init = {
+    concurrency: () => 1,
+    isHurried: () => true,
+    mayWait: () => false,
+    mayDeferTests: () => true,
+  }
   const moves = new DeployMoves({ open, mover, hosts, world: realWorld } as never, init)
   const moved = moves.all(NEW, new Stop())
   await until('the second move passes the first', () => begun.length === 2)
@@ -88,7 +103,7 @@ t.test('slow turns never take all places for moves on the way back', async (t) =
   let isSlow = true
   const waits = (name: string): boolean => isSlow && name !== 'order/quick'
   const figuresOf = (name: string) =>
-    waits(name) ? { cannotMove: 'a turn has run for 2 s', staysFor: 'event' } : {}
+    waits(name) ? { cannotMove: 'a turn has run for 2 s', hasLongWork: true } : {}
   const old = { generation: 1, workers: { ...workers, get: figuresOf } } as unknown as HostProcess
   const open = new OpenWorkers()
   for (const key of [...Array(100).keys(), 'quick'])
@@ -98,7 +113,12 @@ t.test('slow turns never take all places for moves on the way back', async (t) =
     open.opened(host, id, 2)
   }
   const mover = { moveInto, isMoving: () => false, closeUndeclared: () => false }
-  const init = { concurrency: () => 8, isHurried: () => true, mayWait: () => false }
+  const init = {
+    concurrency: () => 8,
+    isHurried: () => true,
+    mayWait: () => false,
+    mayDeferTests: () => true,
+  }
   const moves = new DeployMoves({ open, mover, hosts, world: realWorld } as never, init)
   const moved = moves.all(NEW, new Stop())
   await until('the quick worker has moved', () => moves.old(2).length === 100)

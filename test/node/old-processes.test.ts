@@ -20,7 +20,7 @@ function nodeWith(sizes: readonly number[], finishTimeoutMs: number | undefined)
     hosts: { all: [] },
     pools,
     clock: { nowMs: () => node.nowMs },
-    finishTimeoutMs: () => finishTimeoutMs,
+    finishTime: { settingMs: finishTimeoutMs },
     isMemoryShort: () => node.isMemoryShort,
   } as never)
   const runUntil = (ms: number): number[] => {

@@ -94,7 +94,7 @@ t.test('a pool process that dies during a deploy is started again at once', asyn
   const next = await pools.begin(2)
   process.kill(next.pid, 'SIGKILL')
   await until('it is gone', () => !pools.all.includes(next))
-  pools.replace(next, 1_000)
+  pools.replace(next)
   await until('another one has the new code', () => pools.port > 0)
   t.match(await ask(pools), 'hello from n1')
   t.equal(pools.infos.at(-1)?.generation, 2)
@@ -106,7 +106,7 @@ t.test('a deploy while the pool process starts again leaves one process', async 
   const next = await pools.begin(2)
   process.kill(pools.all[0]!.pid, 'SIGKILL')
   await until('it is gone', () => pools.all.length === 1)
-  pools.replace(next, 1_000)
+  pools.replace(next)
   // The pause before the next start is shorter than that.
   await t.rejects(until('another process starts', () => pools.all.length > 1, 1_000))
 })

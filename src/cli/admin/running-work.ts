@@ -1,6 +1,5 @@
 /** What the commands that change a cluster say about running responses. */
 import { count, harmless } from '../../admin/text.ts'
-import { formatQuantity } from '../../config/text/units.ts'
 import { type NodeStatusInfo, type ResponsesInfo, WAITING } from '../../wire/rpc.ts'
 import type { Aborted } from '../../wire/slow-turns.ts'
 import { remark } from '../terminal/output.ts'
@@ -18,17 +17,20 @@ export async function watchResponses(client: AdminClient): Promise<() => Promise
   const ask = (): Promise<readonly ResponsesInfo[]> => client.call('responses').catch(() => [])
   const before = new Map((await ask()).map((info) => [info.node, info]))
   return async () => {
-    for (const { node, cut: total, aborted, finishing, finishTimeoutMs } of await ask()) {
+    let isFinishing = false
+    for (const { node, cut: total, aborted, finishing, finishTimeoutMs, leftMs } of await ask()) {
       const earlier = before.get(node)
       if (aborted && earlier?.aborted) remarkOnAborted(node, aborted, earlier.aborted)
       const cut = total - (earlier?.cut ?? total)
       if (cut > 0) remark(`warning: ${cutText(node, cut)}`)
       if (finishing === 0) continue
-      const limit = formatQuantity(finishTimeoutMs, 'ms')
+      const limit = `${Math.ceil((leftMs ?? finishTimeoutMs) / 1_000)} s`
       remark(
-        `${node} finishes ${count(finishing, 'response')} with the old code, and cuts what still runs after ${limit} (finishTimeoutMs)`,
+        `${node} finishes ${count(finishing, 'response')} with the old code, whose timers also go on, for at most ${limit} more`,
       )
+      isFinishing = true
     }
+    if (isFinishing) remark('`aries deploy --cancel --finish-timeout 0` ends the old code now')
   }
 }
 
@@ -48,5 +50,5 @@ function remarkOnAborted(node: string, now: Aborted, before: Aborted): void {
 }
 
 export function cutText(node: string, cut: number): string {
-  return `${node} has cut ${count(cut, 'running response')}; its log has the reason, and \`finishTimeoutMs\` sets how long responses may run`
+  return `${node} has cut ${count(cut, 'running response')}; its log has the reason, and \`finishTimeoutMs\` or --finish-timeout sets how long responses may run`
 }

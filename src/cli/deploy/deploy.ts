@@ -1,20 +1,30 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { ClusterMember } from '../../admin/api.ts'
 import { count, harmless, milliseconds } from '../../admin/text.ts'
 import { DEPLOYING, type DeployReport } from '../../wire/rpc.ts'
 import { type AdminClient, withClient } from '../admin/client.ts'
+import { withDeadline } from '../admin/deadline.ts'
 import { nodesInOrder } from '../admin/node-order.ts'
 import { printReports } from '../admin/reports.ts'
 import { waitText } from '../admin/running-work.ts'
-import type { ReadOptions } from '../terminal/options.ts'
+import type { FinishOptions } from '../terminal/options.ts'
 import { EXIT, remark } from '../terminal/output.ts'
 import { withProgress } from '../terminal/progress.ts'
 import { runCancellable } from '../terminal/signals.ts'
 import { buildHere } from './build-project.ts'
 import { cancelTrial, deployOnTrial } from './trial.ts'
 
-export interface DeployOptions extends ReadOptions {
+const WAIT_POLL_MS = 500
+
+export interface DeployOptions extends FinishOptions {
   readonly node?: readonly string[]
   readonly trial?: number
   readonly cancel?: boolean
+}
+
+interface DeployOrder {
+  readonly id: string
+  readonly generation: number
 }
 
 interface ComparedReport extends DeployReport {
@@ -24,8 +34,15 @@ interface ComparedReport extends DeployReport {
 
 /** `aries deploy`. Resolves with the exit code: 1 when a node failed. */
 export async function deploy(options: DeployOptions): Promise<number> {
-  if (options.cancel) return cancelTrial(options)
-  await buildHere(options.admin)
+  if (!options.cancel) await buildHere(options.admin)
+  const isAddressed = ({ id, role }: ClusterMember): boolean =>
+    role === 'node' && (options.node?.includes(id) ?? true)
+  return withDeadline(options, { isAddressed }, () =>
+    options.cancel ? cancelTrial(options) : deployBuilt(options),
+  )
+}
+
+async function deployBuilt(options: DeployOptions): Promise<number> {
   let durationMs = options.trial
   const code = await runCancellable(
     'cancelled: the current node finishes its deploy, and no other node starts deploying; run `aries deploy` again to complete the deploy',
@@ -50,7 +67,10 @@ function pushedText(release: string): string {
   return `warning: this cluster runs the pushed release ${harmless(release)}, and a deploy only loads that release again; to send your changes, run \`aries push\``
 }
 
-/** Deploys one node after another, until one fails or it is cancelled. `wanted` absent: all live nodes. */
+/**
+ * Deploys one node after another, until one fails or it is cancelled. A node that only waits for running work does not hold
+ * up the next. `wanted` absent: all live nodes.
+ */
 export async function* rollOut(
   client: AdminClient,
   wanted: readonly string[] | undefined,
@@ -69,23 +89,33 @@ export async function* rollOut(
   const unjudged: DeployReport[] = []
   const holding: string[] = []
   let switched: string | undefined
+  /** The deploys whose reports have not been read yet, in the order of the nodes. */
+  const begun: NodeDeploy[] = []
+  const hasFailed = (): boolean => begun.some((each) => each.hasFailed)
+  async function* read({ report: answer }: NodeDeploy): AsyncGenerator<ComparedReport> {
+    const { holdsTasks, ...report } = await answer
+    if (holdsTasks) holding.push(report.node)
+    else if (report.failure === null) switched = report.node
+    unjudged.push(report)
+    if (report.failure !== null) return
+    const isKnown = report.fingerprint !== undefined
+    if (isKnown && !isUnchanged(report)) newest ??= report
+    if (newest || !isKnown) yield* unjudged.splice(0).map((each) => compared(each, newest))
+  }
   try {
     for (const id of nodes) {
-      if (cancelSignal?.aborted) break
+      if (cancelSignal?.aborted || hasFailed()) break
       const how = {
         ...(id !== nodes[0] && { ownStatesOnly: true }),
-        ...(id !== nodes.at(-1) && { holdsTasks: true }),
+        ...((id !== nodes.at(-1) || begun.length > 0) && { holdsTasks: true }),
         ...(skipsWait && { skipsWait }),
       }
-      const { holdsTasks, ...report } = await deployOn(client, { id, generation, ...how })
-      if (holdsTasks) holding.push(id)
-      else if (report.failure === null) switched = id
-      unjudged.push(report)
-      if (report.failure !== null) break
-      const isKnown = report.fingerprint !== undefined
-      if (isKnown && !isUnchanged(report)) newest ??= report
-      if (newest || !isKnown) yield* unjudged.splice(0).map((each) => compared(each, newest))
+      const own = new NodeDeploy(client, { id, generation, ...how })
+      begun.push(own)
+      await own.untilOverOrWaiting()
+      while (begun[0]?.isOver && !hasFailed()) yield* read(begun.shift()!)
     }
+    for (const each of begun) yield* read(each)
   } finally {
     // One by one, because the warm pools take the requests that a cold one cannot. A node that is not told goes on by itself.
     if (switched !== undefined && holding.length > 0) holding.unshift(switched)
@@ -95,11 +125,44 @@ export async function* rollOut(
   }
 }
 
+/** The deploy of one node, which may go on beside those of the next nodes. */
+class NodeDeploy {
+  readonly report: Promise<DeployReport>
+  isOver = false
+  hasFailed = false
+  readonly #client: AdminClient
+  readonly #order: DeployOrder
+  readonly #over: Promise<void>
+
+  constructor(client: AdminClient, order: DeployOrder) {
+    this.#client = client
+    this.#order = order
+    this.report = deployOn(client, order)
+    this.#over = this.report
+      .then(
+        ({ failure }) => failure !== null,
+        () => true,
+      )
+      .then((hasFailed) => {
+        this.hasFailed = hasFailed
+        this.isOver = true
+      })
+  }
+
+  async untilOverOrWaiting(): Promise<void> {
+    const { id, generation } = this.#order
+    while (!this.isOver) {
+      const asking = sleep(WAIT_POLL_MS, undefined, { ref: false })
+        .then(() => (this.isOver ? [] : this.#client.call('status')))
+        .catch(() => [])
+      const statuses = await Promise.race([asking, this.#over.then(() => [])])
+      if ((statuses.find((each) => each.id === id)?.waitingDeploy ?? 0) >= generation) return
+    }
+  }
+}
+
 /** Deploys on one node, and prints what the node waits for. */
-export function deployOn(
-  client: AdminClient,
-  order: { readonly id: string; readonly generation: number },
-): Promise<DeployReport> {
+export function deployOn(client: AdminClient, order: DeployOrder): Promise<DeployReport> {
   return withProgress(
     () => noteOf(client, order.id),
     () => client.call('deploy', order),

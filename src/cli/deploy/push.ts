@@ -5,17 +5,18 @@ import { AriesError, toAriesError } from '../../base/errors.ts'
 import { serviceUserOf, useServiceConfig } from '../../config/service.ts'
 import { AdminClient } from '../admin/client.ts'
 import { localKeys, localOrMemberKeys } from '../admin/cluster-keys.ts'
+import { withDeadline } from '../admin/deadline.ts'
 import { watchResponses } from '../admin/running-work.ts'
 import { releasesCode } from '../members/releases.ts'
 import { confirm } from '../terminal/confirm.ts'
-import { type ConfigOptions, configFileOf, type ReadOptions } from '../terminal/options.ts'
+import { type ConfigOptions, configFileOf, type FinishOptions } from '../terminal/options.ts'
 import { EXIT, ignoreClosedOutput, print, printJson, remark } from '../terminal/output.ts'
 import { onStopSignals } from '../terminal/signals.ts'
 import { buildCommandOf, runBuildCommand } from './build-project.ts'
 import { deployOn, nextGeneration, reportText, rollOut } from './deploy.ts'
 import { trialOfPush } from './trial.ts'
 
-interface Options extends ReadOptions, ConfigOptions {
+interface Options extends FinishOptions, ConfigOptions {
   readonly yes?: boolean
   readonly trial?: number
   readonly dryRun?: boolean
@@ -141,13 +142,11 @@ async function change(
   }
   try {
     const ask = (question: string): Promise<boolean> => confirm(harmless(question), options.yes)
-    const output = await run(access, {
-      remark: say,
-      confirm: ask,
-      deploy,
-      nodeAdmin,
-      signal,
-    }).finally(() => watching?.then((remarkOnResponses) => remarkOnResponses()))
+    const tools = { remark: say, confirm: ask, deploy, nodeAdmin, signal }
+    const keys = async () => ({ keys: access.keys, encryption: 'required' }) as const
+    const output = await withDeadline(options, { isAddressed: () => true, keys }, () =>
+      run(access, tools),
+    ).finally(() => watching?.then((remarkOnResponses) => remarkOnResponses()))
     return show(output, options)
   } catch (error) {
     // After a takeover, an open question or the watch of a trial would keep the process alive.

@@ -19,7 +19,7 @@ import {
 import { type AdminClient, changing } from '../admin/client.ts'
 import { nodesInOrder } from '../admin/node-order.ts'
 import { waitText, watchResponses } from '../admin/running-work.ts'
-import type { ReadOptions } from '../terminal/options.ts'
+import type { FinishOptions, ReadOptions } from '../terminal/options.ts'
 import { EXIT, ignoreClosedOutput, print, printJson, remark } from '../terminal/output.ts'
 import { onStopSignals } from '../terminal/signals.ts'
 
@@ -89,8 +89,8 @@ export async function trialOfPush(
 }
 
 /** `aries deploy --cancel`. Resolves with the exit code: 1 if the new code was accepted first. */
-export async function cancelTrial(options: ReadOptions): Promise<number> {
-  const info = await changing<TrialInfo | { stopped: string }>(options, async (client) => {
+export async function cancelTrial(options: FinishOptions): Promise<number> {
+  const info = await changing<TrialInfo | { stopped: string | null }>(options, async (client) => {
     const statuses = await client.call('status')
     const remarkOnResponses = await watchResponses(client)
     const [running] = await client.call('canceltrial')
@@ -98,6 +98,7 @@ export async function cancelTrial(options: ReadOptions): Promise<number> {
       (status) => waitText(status) && status.notes.some((note) => note.startsWith(DEPLOYING)),
     )
     if (!running && waiting) return { stopped: waiting.id }
+    if (!running && options.finishTimeout !== undefined) return { stopped: null }
     if (!running)
       throw new AriesError(
         'ARIES_E_BAD_REQUEST',
@@ -107,6 +108,8 @@ export async function cancelTrial(options: ReadOptions): Promise<number> {
   })
   if ('stopped' in info) {
     if (options.json) printJson(info)
+    else if (info.stopped === null)
+      print('no deploy runs; old processes end when --finish-timeout is over')
     else print(`${info.stopped} stops its deploy; workers that have moved keep the new code`)
     return EXIT.ok
   }

@@ -145,10 +145,9 @@ class LocalCall extends RequestMail implements LocalAttempt {
   /** The worker stays awake until the stream is over. */
   #open({ body, headers }: Response): ResultBytes {
     const bytes = ResultBytes.from(body!)
-    const { streams, config } = this.worker!
+    const { streams } = this.worker!
     // A move would wait for such a stream. Without that limit, it goes on from here.
-    const isEvents =
-      config.finishTimeoutMs !== undefined && isEventStream(headers.get('content-type'))
+    const isEvents = streams.mayFinish && isEventStream(headers.get('content-type'))
     const open = {
       isEvents,
       reconnects: isAskedAgain(this.incoming.method, isEvents, this.firstClient),

@@ -1,5 +1,10 @@
 import type { Clock, TimerHandle } from '../../base/world.ts'
 
+/** The body of the last turn is still being sent when the worker leaves, even if that body is complete. */
+const LAST_BODY_MS = 500
+/** A command or a changed setting may bring the end of a response forward. */
+const CHECK_MS = 250
+
 interface OpenStream {
   /** A stream of server-sent events. */
   readonly isEvents: boolean
@@ -18,6 +23,8 @@ interface OpenStream {
 interface OpenStreamsDeps {
   readonly clock: Clock
   readonly finishTimeoutMs: () => number | undefined
+  /** See `FinishTime`. */
+  readonly deadlineOf: (sinceMs: number) => number | undefined
   /** Counts a response that does not reach its end. `why` completes "were cut, because". */
   readonly onCut: (why: string) => void
 }
@@ -25,8 +32,9 @@ interface OpenStreamsDeps {
 /** The response bodies of one worker that are still being sent. */
 export class OpenStreams {
   readonly #deps: OpenStreamsDeps
-  /** Each with the timer that cuts it, when the worker has left. */
-  readonly #streams = new Map<OpenStream, TimerHandle | undefined>()
+  readonly #streams = new Set<OpenStream>()
+  /** Cuts the responses that are out of time, when the worker has left. */
+  #timer: TimerHandle | undefined
   /** When the command began for which the worker has left. */
   #commandMs: number | undefined
   /** How often the worker has left, or was replaced. */
@@ -41,48 +49,63 @@ export class OpenStreams {
     return this.#streams.size
   }
 
+  /** Whether responses get time to finish, by the setting or by `--finish-timeout`. */
+  get mayFinish(): boolean {
+    const { finishTimeoutMs, deadlineOf, clock } = this.#deps
+    return (finishTimeoutMs() ?? deadlineOf(this.#commandMs ?? clock.nowMs())) !== undefined
+  }
+
   /** Whether a response runs that a move would disturb, and whose request arrived before that time. */
   hasResponse(beforeMs = Number.POSITIVE_INFINITY): boolean {
-    for (const { reconnects, arrivedMs } of this.#streams.keys())
+    for (const { reconnects, arrivedMs } of this.#streams)
       if (!reconnects && arrivedMs <= beforeMs) return true
     return false
   }
 
+  /** Whether a move would disturb a response that has not had `finishTimeoutMs` yet. */
+  hasYoungResponse(nowMs: number): boolean {
+    const afterMs = nowMs - (this.#deps.finishTimeoutMs() ?? 0)
+    for (const { reconnects, arrivedMs } of this.#streams)
+      if (!reconnects && arrivedMs > afterMs) return true
+    return false
+  }
+
   add(stream: OpenStream): void {
-    this.#streams.set(stream, undefined)
+    this.#streams.add(stream)
     // An application may begin a response after its worker has left.
-    if (this.#commandMs !== undefined && this.#deps.finishTimeoutMs() !== undefined)
-      this.#finish(stream, this.#commandMs)
+    if (this.#commandMs !== undefined && this.mayFinish) this.#finish(stream)
   }
 
   remove(stream: OpenStream): void {
-    this.#streams.get(stream)?.cancel()
-    if (this.#streams.delete(stream) && this.#streams.size === 0) this.onEmpty?.()
+    if (!this.#streams.delete(stream) || this.#streams.size > 0) return
+    this.#timer?.cancel()
+    this.#timer = undefined
+    this.onEmpty?.()
   }
 
   /** For a connection of the worker's code, which ends when the worker leaves. Call the result when it is over. */
   keep(end: () => void): () => void {
     const open = { isEvents: true, reconnects: true, arrivedMs: 0, end, cut: end }
-    this.#streams.set(open, undefined)
+    this.#streams.add(open)
     return () => this.remove(open)
   }
 
   /** The worker leaves this host for a command that began at that time, and its code goes on writing the bodies. */
   leave(commandMs: number): void {
     this.departures++
-    this.#commandMs = commandMs
-    for (const [stream, timer] of this.#streams) if (!timer) this.#finish(stream, commandMs)
+    this.#commandMs ??= commandMs
+    for (const stream of this.#streams) this.#finish(stream)
   }
 
   /** The instance is gone, so no more events will come. Other bodies are sent to their end. */
   abandon(): void {
     this.departures++
-    for (const stream of this.#streams.keys()) if (stream.isEvents) this.#endEvents(stream)
+    for (const stream of this.#streams) if (stream.isEvents) this.#endEvents(stream)
   }
 
   /** Code of that event has asked for the state, which has left. It may take the error for the end of its response. */
   cutOf(event: object | undefined): void {
-    for (const stream of this.#streams.keys()) {
+    for (const stream of this.#streams) {
       if (!stream.reconnects && event !== undefined && stream.event === event)
         this.#cut(stream, 'they needed the state of workers that have left the process')
     }
@@ -94,25 +117,36 @@ export class OpenStreams {
     this.remove(stream)
   }
 
-  #finish(stream: OpenStream, commandMs: number): void {
-    const { clock, finishTimeoutMs } = this.#deps
-    const limitMs = finishTimeoutMs()
-    if (limitMs === undefined || stream.reconnects) {
-      if (stream.isEvents) this.#endEvents(stream)
-      return
+  #finish(stream: OpenStream): void {
+    if (stream.isEvents && (stream.reconnects || !this.mayFinish)) this.#endEvents(stream)
+    else if (!stream.reconnects)
+      this.#timer ??= this.#deps.clock.after(LAST_BODY_MS, () => this.#cutOverdue())
+  }
+
+  #cutOverdue(): void {
+    const { clock, finishTimeoutMs, deadlineOf } = this.#deps
+    const [nowMs, commandMs] = [clock.nowMs(), this.#commandMs!]
+    const [deadlineMs, limitMs = Number.POSITIVE_INFINITY] = [
+      deadlineOf(commandMs),
+      finishTimeoutMs(),
+    ]
+    const limit =
+      deadlineMs === undefined
+        ? `${limitMs} ms are over (finishTimeoutMs)`
+        : '--finish-timeout is over'
+    this.#timer = clock.after(CHECK_MS, () => this.#cutOverdue())
+    for (const stream of this.#streams) {
+      const endMs = deadlineMs ?? Math.max(commandMs, stream.arrivedMs) + limitMs
+      if (!stream.reconnects && nowMs >= Math.max(endMs, stream.arrivedMs + LAST_BODY_MS))
+        this.#cut(stream, `their workers have left the process, and ${limit}`)
     }
-    const leftMs = Math.max(commandMs, stream.arrivedMs) + limitMs - clock.nowMs()
-    const why = `their workers have left the process, and ${limitMs} ms are over (finishTimeoutMs)`
-    const timer = clock.after(Math.max(0, leftMs), () => this.#cut(stream, why))
-    this.#streams.set(stream, timer)
   }
 
   #endEvents(stream: OpenStream): void {
-    const { finishTimeoutMs, onCut } = this.#deps
-    if (stream.reconnects || finishTimeoutMs() === undefined) stream.end()
+    if (stream.reconnects || !this.mayFinish) stream.end()
     else stream.cut()
     if (stream.reconnects) return
-    onCut('they are event streams of workers that have left the process')
+    this.#deps.onCut('they are event streams of workers that have left the process')
     this.remove(stream)
   }
 }

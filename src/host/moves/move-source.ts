@@ -60,8 +60,16 @@ interface MoveSourceInit {
   readonly requestTimeoutMs: number
   /** See `MoveOrder`. */
   readonly heapBytes: number
-  /** Set if the move gives way to running work. `commandMs`: see `isBusy`. `isOptional`: see `MoveOrder`. */
-  readonly patience?: { readonly commandMs: number; readonly isOptional: boolean } | undefined
+  /** Set if the move gives way to running work. */
+  readonly patience?: MovePatience | undefined
+}
+
+interface MovePatience {
+  /** See `isBusy`. */
+  readonly commandMs: number
+  /** See `MoveOrder`. */
+  readonly isOptional: boolean
+  readonly isForOverload: boolean
 }
 
 export class MoveSource {
@@ -230,12 +238,15 @@ export class MoveSource {
       this.#pause(whole, pausedMs)
       return
     }
-    const { commandMs, isOptional } = patience
-    if (isOptional && hasLongWork(worker, pausedMs)) {
+    const { commandMs, isOptional, isForOverload } = patience
+    // No wait would bring a quiet moment, so the clients wait for the polls that run now.
+    const pausesPolls = (): boolean => (!isOptional || isForOverload) && worker.isPolled
+    if (isOptional && hasLongWork(worker, pausedMs) && !pausesPolls()) {
       this.#giveWay()
       return
     }
     const timer = clock.after(PAUSE_MS_MAX, () => {
+      if (pausesPolls()) return
       // A turn that runs alone blocks the clients anyway, so a move that has to happen waits for it.
       // Timers of an interleaving worker may write without a gap.
       const { exclusive, interleaves } = worker.running
@@ -247,7 +258,7 @@ export class MoveSource {
       return
     }
     worker.instance.endWaits()
-    const mayFinish = !isOptional || worker.config.finishTimeoutMs !== undefined
+    const mayFinish = !isOptional || (!isForOverload && worker.streams.mayFinish)
     const hasResponse = (): boolean => mayFinish && worker.streams.hasResponse(commandMs)
     const decide = (): void => {
       if (this.#core.phase !== 'fence') return

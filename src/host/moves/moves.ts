@@ -59,6 +59,8 @@ export interface MoveOrder {
   readonly isPatient?: boolean | undefined
   /** Nothing depends on the move, so the worker stays if it has long work of any kind: see `staysFor`. */
   readonly isOptional?: boolean | undefined
+  /** With `isOptional`: the node is full, so neither responses nor long polls keep the worker. */
+  readonly isForOverload?: boolean | undefined
 }
 
 export class Moves {
@@ -109,6 +111,7 @@ export class Moves {
   /** Moves a worker to another host. See `MoveSource.run` for the results. */
   async move(order: MoveOrder): Promise<MoveReport | undefined> {
     const { id, to, awaitsTurn, commandAgeMs = 0, isPatient = false, isOptional = false } = order
+    const { isForOverload = false } = order
     const name = formatWorkerId(id)
     const commandMs = this.#deps.clock.nowMs() - commandAgeMs
     const { node, host } = this.#setup
@@ -122,7 +125,8 @@ export class Moves {
     try {
       const awake = this.#deps.table.awake.get(name)
       if (awake && isOptional) {
-        if (!(await endsSoon(awake, this.#deps.clock))) return undefined
+        const pausesPolls = isForOverload && awake.isPolled
+        if (!pausesPolls && !(await endsSoon(awake, this.#deps.clock))) return undefined
       } else if (awake && awake.background.size > 0) await awake.background.settled()
       const reused = this.#links.take(to)
       const link = reused ?? (await this.#links.connect(to))
@@ -143,7 +147,8 @@ export class Moves {
       const { requestTimeoutMs = 0 } = classes.configs.get(id.class) ?? {}
       const turnBudgetMs = this.#setup.move.turnBudgetMs + (awaitsTurn ? requestTimeoutMs : 0)
       const limits = { ...this.#setup.move, turnBudgetMs, requestTimeoutMs }
-      const patience = isPatient || isOptional ? { commandMs, isOptional } : undefined
+      const patience =
+        isPatient || isOptional ? { commandMs, isOptional, isForOverload } : undefined
       const source = new MoveSource(
         {
           worker,

@@ -4,7 +4,9 @@
  * refused, the state in memory is invalid and the worker is dropped. When turns are withdrawn in an outage, the worker
  * keeps its sessions, and reads its state from the store again.
  */
+
 import { AriesError } from '../../base/errors.ts'
+import type { FinishTime } from '../../base/finish-time.ts'
 import { formatWorkerId, type WorkerId } from '../../base/identity.ts'
 import { limitError, limitReached } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
@@ -38,6 +40,7 @@ import { Background } from './turns/background.ts'
 import type { Committer } from './turns/committer.ts'
 import { afterChanges, RunningEvents } from './turns/interleaving.ts'
 import { InternalMail, OutboundMessagesMail } from './turns/internal-mail.ts'
+import { LONG_EVENT_MS, LongEvents } from './turns/long-events.ts'
 import { type DeferredMail, type Mail, Mailbox } from './turns/mailbox.ts'
 import { type ActiveWorkers, type HostWork, WorkerMeter } from './turns/meter.ts'
 import type { Replies } from './turns/replies.ts'
@@ -89,6 +92,8 @@ export interface OpenWorkerDeps {
   readonly onDropped: (worker: OpenWorker, why: DropReason) => void
   /** See `OpenStreams`. */
   readonly onCut?: ((why: string) => void) | undefined
+  /** What the node has told the host. It also reaches workers that have left, whose `config` stays as it was. */
+  readonly finishTime?: FinishTime | undefined
   /** A turn has changed hidden sections. */
   readonly onHiddenChange?: (worker: OpenWorker) => void
   /** A turn deleted the worker and is committed. A new one may have begun in its place. */
@@ -118,6 +123,7 @@ export class OpenWorker {
   readonly running: RunningTurns
   readonly sessions: WorkerSessions
   readonly streams: OpenStreams
+  #longEvents: LongEvents | undefined
   readonly background: Background
   readonly unawaited: UnawaitedWork
   config: ClassConfig
@@ -179,7 +185,8 @@ export class OpenWorker {
     })
     this.streams = new OpenStreams({
       clock: deps.clock,
-      finishTimeoutMs: () => this.config.finishTimeoutMs,
+      finishTimeoutMs: () => deps.finishTime?.settingMs ?? this.config.finishTimeoutMs,
+      deadlineOf: (sinceMs) => deps.finishTime?.deadlineOf(sinceMs, this.name),
       onCut: (why) => deps.onCut?.(why),
     })
     this.meter = new WorkerMeter(deps)
@@ -426,8 +433,16 @@ export class OpenWorker {
   #asyncEnded(turn: Turn, value: unknown, thrown: unknown): void {
     if (turn.isDetached) this.#finishDetached(turn, value, thrown)
     if (!this.running.has(turn)) return
+    if (turn.kind !== 'exclusive') this.#noteIfLong(turn)
     this.#finish(turn, value, thrown)
     this.#pump()
+  }
+
+  #noteIfLong(turn: Turn): void {
+    const nowMs = this.#deps.clock.nowMs()
+    if (nowMs - turn.startedMs < LONG_EVENT_MS || this.#mayDetach(turn)) return
+    this.#longEvents ??= new LongEvents()
+    this.#longEvents.ended(turn.startedMs, nowMs)
   }
 
   /** The worker has left, and the old copy of its application serves the request. False: it cannot. */
@@ -686,6 +701,13 @@ export class OpenWorker {
     return this.running.concurrent.filter((turn) => !this.#mayDetach(turn))
   }
 
+  /** Whether long events keep following each other, so that only a pause ends them. */
+  get isPolled(): boolean {
+    const oldest = this.#longEvents && this.bindingEvents[0]
+    if (!oldest) return false
+    return this.#longEvents!.isSuccessor(oldest.startedMs, this.#deps.clock.nowMs())
+  }
+
   /** An application uses no state of its worker, except for the reply to an `Idempotency-Key`. */
   #mayDetach({ mail }: Turn): boolean {
     return mail.kind === 'request' && !mail.keyed && this.isApplication
@@ -839,7 +861,7 @@ export class OpenWorker {
     scheduler.leave()
     // An application ends with its process.
     if (this.isApplication) return
-    const mayFinish = hasMoved && this.config.finishTimeoutMs !== undefined
+    const mayFinish = hasMoved && this.streams.mayFinish
     if (!mayFinish || !this.streams.hasResponse()) {
       scheduler.close()
       return

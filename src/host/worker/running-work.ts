@@ -2,24 +2,33 @@
 import { type Clock, sleep } from '../../base/world.ts'
 import type { WorkerInfo } from '../../wire/rpc.ts'
 import type { OpenWorker } from './open-worker.ts'
+import { LONG_EVENT_MS } from './turns/long-events.ts'
 import type { Turn } from './turns/turn.ts'
 
-/** An event that has run for this long will probably go on, and a move would keep all other clients waiting for it. */
-const LONG_EVENT_MS = 500
 /** A move that may be put off keeps clients waiting for at most this long. With less, a busy worker would never move. */
 export const PAUSE_MS_MAX = 700
 /** An optional move looks this often whether the events that it waits for have ended. */
 const LOOK_EVERY_MS = 5
 
-/** Whether a response that began before `commandMs` still needs the worker here, or a long event runs. */
+/** Whether a response that began before `commandMs` still needs the worker here, or a long event runs that is worth a wait. */
 export function isBusy(worker: OpenWorker, commandMs: number, nowMs: number): boolean {
-  if (worker.bindingEvents.some(({ startedMs }) => nowMs - startedMs >= LONG_EVENT_MS)) return true
+  const { isPolled } = worker
+  if (!isPolled && worker.bindingEvents.some(({ startedMs }) => nowMs - startedMs >= LONG_EVENT_MS))
+    return true
   // The old copy finishes its responses. With `stop-first`, all other clients would wait for that.
   if (worker.isApplication)
     return worker.stopsFirst && worker.streams.hasResponse(nowMs - LONG_EVENT_MS)
   const isEarlyRequest = ({ mail }: Turn): boolean =>
     (mail.kind === 'request' || mail.kind === 'call') && mail.arrivedMs <= commandMs
-  return worker.streams.hasResponse(commandMs) || worker.running.all.some(isEarlyRequest)
+  return (
+    worker.streams.hasResponse(commandMs) || (!isPolled && worker.running.all.some(isEarlyRequest))
+  )
+}
+
+/** Whether a turn or an event runs that a move would wait for, and whose mail arrived before that time. */
+export function hasTurnFrom({ running, bindingEvents }: OpenWorker, beforeMs: number): boolean {
+  const turns = running.exclusive ? [running.exclusive] : bindingEvents
+  return turns.some(({ mail }) => mail.arrivedMs <= beforeMs)
 }
 
 /** Whether a turn, an event or work of `waitUntil` has run for so long that an optional move does not wait for it. */
@@ -30,9 +39,17 @@ export function hasLongWork({ turnMs, background }: OpenWorker, nowMs: number): 
 /** Why an optional move leaves the worker where it is. */
 export function staysFor(worker: OpenWorker, nowMs: number): WorkerInfo['staysFor'] {
   if (worker.isApplication) return 'application'
-  const mayFinish = worker.config.finishTimeoutMs !== undefined
-  if (mayFinish && worker.streams.hasResponse()) return 'response'
+  if (worker.streams.hasResponse() && worker.streams.mayFinish) return 'response'
   return hasLongWork(worker, nowMs) ? 'event' : undefined
+}
+
+/** Whether a full node may move a worker that would otherwise stay. */
+export function yields(worker: OpenWorker, nowMs: number): WorkerInfo['yields'] {
+  const { isApplication, sessions, background, streams } = worker
+  if (isApplication || sessions.needMemory || background.runningMs(nowMs) >= LONG_EVENT_MS)
+    return undefined
+  if (hasLongWork(worker, nowMs) && !worker.isPolled) return undefined
+  return streams.hasYoungResponse(nowMs) ? 'later' : 'now'
 }
 
 /**

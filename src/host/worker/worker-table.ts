@@ -76,7 +76,15 @@ export type ForgottenSleeper = Pick<Release, 'id' | 'epoch' | 'wakeMs'>
 interface WorkerTableDeps
   extends Pick<
     OpenWorkerDeps,
-    'committer' | 'clock' | 'log' | 'call' | 'connect' | 'list' | 'onDropped' | 'onCut'
+    | 'committer'
+    | 'clock'
+    | 'log'
+    | 'call'
+    | 'connect'
+    | 'list'
+    | 'onDropped'
+    | 'onCut'
+    | 'finishTime'
   > {
   readonly store: Store
   readonly classes: ClassLoader
@@ -235,6 +243,7 @@ export class WorkerTable {
         ...(connect && { connect }),
         list,
         onCut,
+        finishTime: this.#deps.finishTime,
         onDropped: (dropped, why) => {
           this.remove(dropped)
           onDropped(dropped, why)

@@ -41,13 +41,23 @@ interface DeployMovesInit {
   readonly isHurried: (host: HostProcess) => boolean
   /** Whether moves may wait for running work. */
   readonly mayWait: () => boolean
+  /** Whether other workers may get the new code before each class has started with it. A migration has no way back. */
+  readonly mayDeferTests: () => boolean
 }
 
-/** How a move waits for the running work of its worker. */
-interface Waiting {
+/** The test of one class. */
+interface ClassTest {
+  readonly stop: Stop
+  /** Collects the workers that were moved. */
+  readonly tried: OpenEntry[]
   readonly wait: MoveWait | undefined
-  readonly stepAside: StepAside
+  readonly stepAside?: StepAside
+  /** The deploy has gone on without the result. */
+  readonly isDeferred?: boolean
 }
+
+/** `moved`: the canaries that run the new code. `why`: the deploy has to stop. */
+type DeferredTest = Promise<{ readonly moved: number; readonly why: string | undefined }>
 
 /** Holds the reason why a deploy must stop. */
 export class Stop {
@@ -75,21 +85,39 @@ export class DeployMoves {
   readonly #init: DeployMovesInit
   /** The workers that are being moved. */
   readonly #moving = new Set<OpenEntry>()
+  /** By class: the tests that wait for a worker without a response. */
+  readonly #deferred = new Map<string, DeferredTest>()
+  /** The wait of the present stage, and what the earlier stages have waited. */
+  #wait: MoveWait | undefined
+  #spentMs = 0
 
   constructor(deps: DeployMovesDeps, init: DeployMovesInit) {
     this.#deps = deps
     this.#init = init
   }
 
+  /** Whether nothing happens but the wait for running work. */
+  get onlyWaits(): boolean {
+    return this.#wait?.isWaiting === true && this.#moving.size === 0
+  }
+
+  /** Like `beginWait`, for the next stage of the deploy. All stages share one `finishTimeoutMs`. */
+  beginStage(stop: Stop, whyNotWait?: () => string | undefined): MoveWait | undefined {
+    this.#spentMs += this.#wait?.waitedMs ?? 0
+    this.#wait = this.beginWait(stop, whyNotWait)
+    return this.#wait
+  }
+
   /** The responses that run now keep their workers in place, unless the deploy stops. `whyNotWait` stops a deploy that waits. */
   beginWait(stop: Stop, whyNotWait?: () => string | undefined): MoveWait | undefined {
     const { waits } = this.#deps
-    return waits.begin(() => {
+    const isWanted = (): boolean => {
       if (!this.#init.mayWait()) return false
       const why = waits.isWaiting ? whyNotWait?.() : undefined
       if (why !== undefined) stop.because(why)
       return stop.why === undefined
-    })
+    }
+    return waits.begin(isWanted, { spentMs: this.#spentMs })
   }
 
   /** Workers in processes of an older generation. */
@@ -101,21 +129,36 @@ export class DeployMoves {
   /**
    * Moves one worker of each class first. One that does not start goes back, and a second one tries. If that
    * fails too, the deploy stops and all go back. Returns how many run the new code in the end.
+   *
+   * A class whose workers all send responses is tested later if other workers would wait for it: see `afterTests`.
+   * `othersWait`: those of other nodes would.
    */
   async canaries(
     classes: Canary[][],
     host: HostProcess,
-    stop: Stop,
-    wait: MoveWait | undefined,
+    { stop, wait, othersWait = false }: Pick<ClassTest, 'stop' | 'wait'> & { othersWait?: boolean },
   ): Promise<number> {
-    const { hosts, open } = this.#deps
     const tried: OpenEntry[] = []
-    const tryAll = (some: Canary[][]): Promise<void> =>
-      workWithWaits(
+    const tryAll = async (some: Canary[][]): Promise<void> => {
+      const busy: Canary[][] = []
+      await workWithWaits(
         this.#init.concurrency,
         () => (stop.why === undefined ? some.pop() : undefined),
-        (workers, stepAside) => this.#tryClass(workers, host, { stop, tried, wait, stepAside }),
+        async (workers, stepAside) => {
+          const sendsAll = workers.length > 0 && workers.every(hasResponse)
+          if (wait && sendsAll && !(await wait.firstFree(workers.map(({ id }) => id))))
+            busy.push(workers)
+          else await this.#tryClass(workers, host, { stop, tried, wait, stepAside })
+        },
       )
+      if (!wait || busy.length === 0) return
+      const names = new Set(busy.map(([first]) => first!.id.class))
+      const hasOthers = this.old(host.generation).some(({ id }) => !names.has(id.class))
+      if (this.#init.mayDeferTests() && (othersWait || hasOthers))
+        for (const workers of busy) this.#defer(workers, host, stop, wait)
+      else
+        await Promise.all(busy.map((each) => this.#tryFirstFree(each, host, { stop, tried, wait })))
+    }
     // An application restarts when it moves, and again when it returns. So all other code has to start or load first.
     const names = await host.call('applications').catch((): string[] => [])
     const isApplication = ([first]: Canary[]): boolean => names.includes(first?.id.class ?? '')
@@ -123,6 +166,64 @@ export class DeployMoves {
     await tryAll(classes.filter((workers) => !isApplication(workers)))
     await Promise.all(applications.map(([first]) => this.#loadApplication(first!, host, stop)))
     await tryAll(applications)
+    return this.#settle(tried, stop)
+  }
+
+  /** Whether the other workers would wait for a response if they waited for this worker. */
+  holdsOthersUp(worker: OpenEntry): boolean {
+    return (
+      this.#deferred.has(worker.id.class) || (this.#init.mayDeferTests() && hasResponse(worker))
+    )
+  }
+
+  /** Resolves when the deferred tests have ended, with the number of workers that they have moved. */
+  async afterTests(): Promise<number> {
+    const results = await Promise.all(this.#deferred.values())
+    return results.reduce((sum, { moved }) => sum + moved, 0)
+  }
+
+  #defer(workers: readonly Canary[], host: HostProcess, stop: Stop, wait: MoveWait): void {
+    const tried: OpenEntry[] = []
+    const test = this.#tryFirstFree(workers, host, { stop, tried, wait, isDeferred: true })
+      .catch((error) => stop.because(toAriesError(error).message))
+      .then(async () => ({ moved: await this.#settle(tried, stop), why: stop.why }))
+    this.#deferred.set(workers[0]!.id.class, test)
+  }
+
+  /** No worker moves before the test of its class. */
+  async #untilTested({ id }: OpenEntry, stop: Stop, stepAside: StepAside): Promise<void> {
+    const test = this.#deferred.get(id.class)
+    if (!test) return
+    await stepAside(
+      test.then(({ why }) => {
+        if (why !== undefined) stop.because(why)
+      }),
+    )
+  }
+
+  /** All workers of the class send responses. The first whose responses have ended is the canary. */
+  async #tryFirstFree(
+    canaries: readonly Canary[],
+    host: HostProcess,
+    test: ClassTest & { readonly wait: MoveWait },
+  ): Promise<void> {
+    const first = canaries[0]!
+    const all = this.old(host.generation).filter(
+      (worker) => worker.id.class === first.id.class && hasResponse(worker),
+    )
+    const free = await test.wait.wait(
+      first.id,
+      all.map(({ id }) => id),
+    )
+    const entry = this.#deps.open.get(free)
+    const others = canaries.filter(({ id }) => id.key !== free.key)
+    const workers = entry ? [{ ...entry, wasClosed: false }, ...others] : others
+    await this.#tryClass(workers.slice(0, canaries.length), host, test)
+  }
+
+  /** The canaries go back if the deploy stops. Returns how many run the new code. */
+  async #settle(tried: readonly OpenEntry[], stop: Stop): Promise<number> {
+    const { hosts, open } = this.#deps
     let moved = 0
     for (const worker of tried) {
       if (stop.why !== undefined) await this.#moveBack(worker)
@@ -162,6 +263,7 @@ export class DeployMoves {
       const { id } = worker
       const name = formatWorkerId(id)
       busy.add(name)
+      await this.#untilTested(worker, stop, stepAside)
       await wait?.untilFree(id, stepAside)
       while (this.#lacksPlace(worker)) await stepAside(sleep(clock, RECOUNT_MS))
       if (stop.why !== undefined) return
@@ -193,6 +295,7 @@ export class DeployMoves {
       () => (isOver() ? undefined : queue.pop()),
       async (worker, stepAside) => {
         const { id } = worker
+        if (!isUrgent) await this.#untilTested(worker, stop, stepAside)
         await wait?.untilFree(id, stepAside)
         while (this.#lacksPlace(worker)) await stepAside(sleep(this.#deps.world.clock, RECOUNT_MS))
         if (isOver()) return
@@ -246,16 +349,12 @@ export class DeployMoves {
   async #tryClass(
     workers: readonly Canary[],
     host: HostProcess,
-    {
-      stop,
-      tried,
-      wait,
-      stepAside,
-    }: Waiting & { readonly stop: Stop; readonly tried: OpenEntry[] },
+    { stop, tried, wait, stepAside, isDeferred }: ClassTest,
   ): Promise<void> {
     let fault: string | undefined
     // An urgent deploy does not wait long for its canaries.
-    const isOverdue = (): boolean => this.#deps.hosts.current?.generation === host.generation
+    const isOverdue = (): boolean =>
+      !isDeferred && this.#deps.hosts.current?.generation === host.generation
     // The oldest workers first: their states have the longest history.
     for (const worker of workers) {
       await wait?.untilFree(worker.id, stepAside)
@@ -378,10 +477,18 @@ export class DeployMoves {
   }
 }
 
+export function hasResponse({ id, host }: OpenEntry): boolean {
+  return host.workers.get(formatWorkerId(id))?.staysFor === 'response'
+}
+
+export function hasLongWork({ id, host }: OpenEntry): boolean {
+  return host.workers.get(formatWorkerId(id))?.hasLongWork === true
+}
+
 /** `cannotMove` alone also holds for a worker that is just moving, so slow moves would make room for more moves. */
 function hasToWait({ id, host }: OpenEntry): boolean {
   const figures = host.workers.get(formatWorkerId(id))
-  return figures?.cannotMove !== undefined && figures.staysFor !== undefined
+  return figures?.cannotMove !== undefined && figures.hasLongWork === true
 }
 
 /** A queue is taken from its end, so the waits for long turns begin first. */

@@ -110,6 +110,11 @@ export class Deploy {
     return this.#rollout !== undefined
   }
 
+  /** See `NodeStatusInfo.waitingDeploy`. */
+  get waiting(): number | undefined {
+    return this.#rollout?.moves.onlyWaits ? this.#rollout.generation : undefined
+  }
+
   /** Names of the workers that must not be released during this deploy. */
   get held(): Iterable<string> {
     return this.#rollout?.held ?? []
@@ -245,8 +250,8 @@ export class Deploy {
         answer = await this.#holdWorkers(rollout, pool, answer)
       await rollout.beforeFirstShare()
       const next = hosts.siblings(host)
-      const wait = skipsWait ? undefined : moves.beginWait(stop, () => this.#whyNotWait(rollout))
-      const tried = rollout.findCanaries().then((all) => moves.canaries(all, host, stop, wait))
+      const wait = skipsWait ? undefined : moves.beginStage(stop, () => this.#whyNotWait(rollout))
+      const tried = rollout.findCanaries().then((all) => moves.canaries(all, host, { stop, wait }))
       await rollout.briefly(tried)
       before = hosts.current
       if (stop.why === undefined) {
@@ -256,12 +261,13 @@ export class Deploy {
         await this.#deps.releases.finish()
         moved = await moves.all(host, stop, wait)
       }
-      moved += await tried
+      moved += (await tried) + (await moves.afterTests())
       if (stop.why === undefined) await sleep(world.clock, PROBATION_MS)
       if (next.some(({ port }) => port === 0)) stop.because('the new host process has ended')
     } catch (error) {
       const { message, code } = toAriesError(error)
       stop.because(message, code)
+      await moves.afterTests()
     }
     const accepted = stop.why === undefined ? started : undefined
     if (accepted) rollout.acceptWorkers(accepted.host)

@@ -1,4 +1,3 @@
-import { formatWorkerId } from '../../base/identity.ts'
 import { sleep } from '../../base/world.ts'
 import { keepsNode } from '../../config/classes.ts'
 import type { Config } from '../../config/schema.ts'
@@ -11,9 +10,14 @@ import type { HostProcess } from '../processes/host-process.ts'
 import type { OpenEntry } from '../processes/open-workers.ts'
 import type { PoolProcess } from '../processes/pool-process.ts'
 import type { Pools } from '../processes/pools.ts'
-import { GRACE_MS } from '../running-work/running-work.ts'
 import { type CanariesDeps, type Canary, findCanaries } from './canaries.ts'
-import { DeployMoves, type DeployMovesDeps, Stop } from './deploy-moves.ts'
+import {
+  DeployMoves,
+  type DeployMovesDeps,
+  hasLongWork,
+  hasResponse,
+  Stop,
+} from './deploy-moves.ts'
 import type { FailedTurns } from './failed-turns.ts'
 import { Hurry, type HurryDeps } from './hurry.ts'
 import type { NewerCode, NewerCodeDeps } from './newer-code.ts'
@@ -87,6 +91,7 @@ export class Rollout {
     this.moves = new DeployMoves(deps, {
       concurrency: () => init.config().move.concurrency,
       mayWait: () => !this.isUrgent && this.#direction !== 'back',
+      mayDeferTests: () => this.oneWay.length === 0,
       isHurried: (host) => this.isUrgent && this.#isLeft(host) && !deps.hasStoreTrouble(),
     })
     this.generation = deps.newerCode.beginDeploy(least)
@@ -186,11 +191,6 @@ export class Rollout {
     return version
   }
 
-  /** How long an old process may take to finish its running requests. */
-  get #graceMs(): number {
-    return this.#init.config().finishTimeoutMs ?? GRACE_MS
-  }
-
   get #loadTimeoutMs(): number {
     return this.#init.config().host.requestTimeoutMs
   }
@@ -277,9 +277,9 @@ export class Rollout {
   findCanaries(isPreferred: (worker: OpenEntry) => boolean = () => true): Promise<Canary[][]> {
     const { classes } = this.#init.config()
     const all = this.moves.old(this.generation)
-    // All other workers would wait for a canary that waits for its responses.
+    // The other workers of its class would wait for a canary that waits for its running work.
     const rankOf = (worker: OpenEntry): number =>
-      2 * Number(!isPreferred(worker)) + Number(hasResponse(worker))
+      2 * Number(hasResponse(worker) || hasLongWork(worker)) + Number(!isPreferred(worker))
     const inOrder = [0, 1, 2, 3].flatMap((rank) => all.filter((worker) => rankOf(worker) === rank))
     const old = Map.groupBy(inOrder, ({ id }) => id.class)
     return Promise.all(
@@ -304,26 +304,18 @@ export class Rollout {
     failedTurns.deployed(this.generation, hosts.generation)
     hosts.settle(this.generation)
     code.accepted(this.fingerprint)
-    for (const old of hosts.serving) {
-      if (old.generation >= this.generation) continue
-      // A process that was retired without a time limit would run the old code for as long as a client likes.
-      if (old.retiring) old.killAfter(hosts.graceOf(old, this.#graceMs))
-      else void this.#retire(old, host)
+    // Workers may arrive in an old process at the last moment.
+    const empty = async (): Promise<void> => {
+      await this.moves.all(host, new Stop())
     }
+    for (const old of hosts.serving)
+      if (old.generation < this.generation) hosts.outdate(old, { empty })
   }
 
   /** Follows `acceptWorkers`. */
   acceptTasks(pool: PoolProcess): void {
-    this.#deps.pools.replace(pool, this.#graceMs)
+    this.#deps.pools.replace(pool)
     this.#deps.images.settle(this.generation)
-  }
-
-  /** Moves workers that arrived in the old process at the last moment on to the new one. */
-  async #retire(old: HostProcess, host: HostProcess): Promise<void> {
-    const empty = async (): Promise<void> => {
-      await this.moves.all(host, new Stop())
-    }
-    await this.#deps.hosts.retire(old, { graceMs: this.#graceMs, empty })
   }
 
   /** New workers open in `before` again. New hosts end unless workers are left in them. */
@@ -332,20 +324,16 @@ export class Rollout {
     this.#direction = undefined
     for (const pool of pools.all) {
       if (pool.generation !== this.generation || pool.retiring) continue
-      if (hasServed || pool === pools.current) pools.withdraw(pool, this.#graceMs)
+      if (hasServed || pool === pools.current) pools.withdraw(pool)
       else pools.discard(pool)
     }
     hosts.giveUp(this.generation, before)
     // Includes processes that an earlier deploy left behind and that this one has emptied.
     for (const each of hosts.serving) {
       if (hosts.siblings().includes(each) || each.onlyWorker || each.retiring) continue
-      if (open.openIn(each).length === 0) void hosts.retire(each, { graceMs: this.#graceMs })
+      if (open.openIn(each).length === 0) hosts.outdate(each)
     }
     images.settle(hosts.generation, ...newerCode.generations)
     code.refused(this.#changedFiles)
   }
-}
-
-function hasResponse({ id, host }: OpenEntry): boolean {
-  return host.workers.get(formatWorkerId(id))?.staysFor === 'response'
 }

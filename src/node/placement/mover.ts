@@ -21,6 +21,13 @@ type LocalReason = 'deploy' | 'rebalance' | 'retire'
 /** An optional move has not happened, which is no failure. */
 export class GaveWay extends AriesError {}
 
+interface MoveTerms {
+  /** The move gives way to running work. */
+  readonly wait?: MoveWait | undefined
+  /** See `MoveOrder`. */
+  readonly isForOverload?: boolean
+}
+
 interface MoverDeps {
   readonly membership: Membership
   readonly open: OpenWorkers
@@ -86,9 +93,14 @@ export class Mover {
   /**
    * Throws `ARIES_E_MOVE_REFUSED` when the move could not begin, and `ARIES_E_MOVE_ABORTED` when the worker
    * continues here after all. Throws `GaveWay` when a move for balance meets running work.
-   * Does nothing when it is already on `to`. `wait`: the move gives way to running work.
+   * Does nothing when it is already on `to`.
    */
-  async move(id: WorkerId, to: string, decision: Decision, wait?: MoveWait): Promise<MoveReport> {
+  async move(
+    id: WorkerId,
+    to: string,
+    decision: Decision,
+    terms: MoveTerms = {},
+  ): Promise<MoveReport> {
     const open = this.#deps.open.get(id)
     if (open && to === this.#init.node) return unmoved(id, to, open.epoch)
     const target = this.#target(to)
@@ -99,10 +111,10 @@ export class Mover {
     const hasOneHost = !load || loopsOf(withLoops(load)) === 1
     const isAhead = open !== undefined && this.#init.isAhead(open.host)
     if (shared && hasOneHost && !isAhead && !this.#init.hostsStartOnDemand)
-      return this.#run(id, target, decision, wait)
+      return this.#run(id, target, decision, terms)
     const wish = { ...id, ...(shared && { shared }), ...(isAhead && { isAhead }) }
     const { port } = await this.#deps.peers.call(to, 'berth', wish)
-    return this.#run(id, { ...target, port }, decision, wait)
+    return this.#run(id, { ...target, port }, decision, terms)
   }
 
   /** Moves the worker into another process of this node. */
@@ -113,7 +125,7 @@ export class Mover {
     wait?: MoveWait,
   ): Promise<MoveReport> {
     const { node, address } = this.#init
-    return this.#run(id, { node, host: address, port: host.port }, why, wait)
+    return this.#run(id, { node, host: address, port: host.port }, why, { wait })
   }
 
   /** Like `moveInto`, for a worker that tries the new code. Resolves when it has started, or with the error. */
@@ -135,7 +147,7 @@ export class Mover {
     id: WorkerId,
     target: Target,
     cause: Decision | LocalReason,
-    wait: MoveWait | undefined,
+    { wait, isForOverload = false }: MoveTerms,
   ): Promise<MoveReport> {
     const [decision, why] = typeof cause === 'string' ? [undefined, cause] : [cause, cause.why]
     const name = formatWorkerId(id)
@@ -148,10 +160,10 @@ export class Mover {
     this.#moving.set(name, to)
     try {
       // A deploy and a drain would get stuck on a worker that stays.
-      const awaitsTurn = why === 'deploy' || why === 'drain'
+      const awaitsTurn = why === 'deploy' || why === 'drain' || wait !== undefined || isForOverload
       const order = { id, to: target, awaitsTurn, heapBytes: source.workers.heapNeededBy(name) }
       const report = await (this.#isOptional(id, why, source)
-        ? moveUnlessBusy(source, order)
+        ? moveUnlessBusy(source, { ...order, isForOverload })
         : moveWhenFree(source, order, wait))
       this.#done++
       if (decision) this.#deps.placer.remember(id, decision)
@@ -220,7 +232,7 @@ async function moveWhenFree(
   wait: MoveWait | undefined,
 ): Promise<MoveReport> {
   for (;;) {
-    const patience = { commandAgeMs: wait?.ageMs, isPatient: wait?.isPatient }
+    const patience = { commandAgeMs: wait?.ageMs, isPatient: wait?.isPatient(order.id) }
     const report = await source.call('move', { ...order, ...patience })
     if (report) return report
     await wait?.wait(order.id)

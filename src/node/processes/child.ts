@@ -161,15 +161,17 @@ export class Child<Methods> {
 
   /** Kills the process unless it has ended within `graceMs`. */
   killAfter(graceMs: number): void {
-    const kill = this.#world.clock.after(graceMs, () => {
-      const { role } = this.#init
-      this.#log.warn(
-        { role, graceMs },
-        'a child process of the node did not finish in time and is killed, so its running requests fail',
-      )
-      this.onOverdue(graceMs)
-    })
+    const kill = this.#world.clock.after(graceMs, () => this.endOverdue(graceMs))
     void this.#ended.promise.then(() => kill.cancel())
+  }
+
+  /** Kills the process, which has had `graceMs` to finish. */
+  endOverdue(graceMs: number): void {
+    this.#log.warn(
+      { role: this.#init.role, graceMs },
+      'a child process of the node did not finish in time and is killed, so its running requests fail',
+    )
+    this.onOverdue(graceMs)
   }
 
   protected onOverdue(_graceMs: number): void {
@@ -250,6 +252,11 @@ export abstract class ServerProcess<Methods extends ChildMethods> extends Child<
   readonly loadOutcome: LoadOutcome
   /** The process is about to end: it gets no new work, and its end is no crash. */
   retiring = false
+  /** When `Supervisor.retire` began, and when it asked the process to finish. */
+  retiredMs: number | undefined
+  finishesSinceMs: number | undefined
+  /** When a deploy has replaced or withdrawn its code. `OldProcesses` ends the process in time. */
+  outdatedMs: number | undefined
   readonly #server = this as unknown as Child<ChildMethods>
   readonly #deps: StartDeps
   /** The question for responses that the process has not answered yet. */

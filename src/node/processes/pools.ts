@@ -126,12 +126,9 @@ export class Pools extends Supervisor<PoolMethods, PoolProcess> {
   }
 
   /** The old process ends when fronts know the new one and the old one has answered its requests. */
-  replace(pool: PoolProcess, graceMs: number): void {
+  replace(pool: PoolProcess): void {
     this.promote(pool)
-    for (const old of this.all) {
-      if (old.retiring) old.killAfter(graceMs)
-      else if (old !== pool) void this.retire(old, { graceMs })
-    }
+    for (const old of this.all) if (old !== pool) this.outdate(old)
     this.settle(pool.generation)
     if (this.current === pool) this.#restWhenIdle(pool)
     else {
@@ -178,8 +175,8 @@ export class Pools extends Supervisor<PoolMethods, PoolProcess> {
   }
 
   /** Ends a process whose code is given up, when it has answered its requests. The accepted code serves again. */
-  withdraw(pool: PoolProcess, graceMs: number): void {
-    void this.retire(pool, { graceMs })
+  withdraw(pool: PoolProcess): void {
+    this.outdate(pool)
     if (pool === this.current) this.replaceRetiring()
   }
 

@@ -177,18 +177,27 @@ export abstract class Supervisor<Methods extends ChildMethods, P extends ServerP
   }
 
   /**
-   * Ends a process when nobody sends to it any more. `empty` moves away the workers that arrived late. Without `graceMs`,
-   * the process completes its responses however long they take: only what an operator has asked for may cut them.
+   * Ends a process when nobody sends to it any more. `empty` moves away the workers that arrived late. Without `graceMs`
+   * or `outdate`, the process completes its responses however long they take: only what an operator has asked for may cut them.
    */
   async retire(
     process: P,
     { graceMs, empty, lingerMs = LINGER_MS }: RetireTerms = {},
   ): Promise<void> {
     process.retiring = true
+    const { clock } = this.deps.world
+    process.retiredMs ??= clock.nowMs()
     this.#kind.onPortsChanged()
-    await sleep(this.deps.world.clock, lingerMs)
+    await sleep(clock, lingerMs)
     await empty?.()
+    process.finishesSinceMs ??= clock.nowMs()
     if (!this.isStopping) await process.stop(graceMs)
+  }
+
+  /** Retires a process whose code a deploy has replaced or withdrawn. That code must not run for as long as a client likes. */
+  outdate(process: P, terms?: RetireTerms): void {
+    process.outdatedMs ??= this.deps.world.clock.nowMs()
+    if (!process.retiring) void this.retire(process, terms)
   }
 
   /** Starts the process and supervises it from now on. Resolves when it listens. */

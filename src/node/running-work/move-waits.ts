@@ -1,5 +1,6 @@
 /** Lets the moves of a command wait while their workers serve: see docs/reference/running-work.md. */
 import type { StepAside } from '../../base/concurrency.ts'
+import type { FinishTime } from '../../base/finish-time.ts'
 import { formatWorkerId, type WorkerId } from '../../base/identity.ts'
 import { type Clock, sleep } from '../../base/world.ts'
 import type { HostProcess } from '../processes/host-process.ts'
@@ -12,7 +13,7 @@ const NAMED_MAX = 3
 interface MoveWaitsDeps {
   readonly open: OpenWorkers
   readonly clock: Clock
-  readonly finishTimeoutMs: () => number | undefined
+  readonly finishTime: FinishTime
   /** Whether the node is sick or short of memory. Its workers then have to leave at once. */
   readonly isPressed: () => boolean
 }
@@ -36,25 +37,33 @@ export class MoveWaits {
     const all = [...this.#waiting]
     const names = all.slice(0, NAMED_MAX).map(({ name }) => name)
     const more = all.length > names.length ? ` and ${all.length - names.length} more workers` : ''
-    const untilMs = all.reduce((latest, each) => Math.max(latest, each.untilMs), 0)
+    const untilMs = all.reduce((latest, each) => Math.max(latest, each.untilMs()), 0)
     return { what: `responses of ${names.join(', ')}${more}`, untilMs }
   }
 
   /** A command begins now. Undefined: moves do not wait. `isWanted`: false ends the wait. */
-  begin(isWanted: () => boolean = () => true): MoveWait | undefined {
-    const limitMs = this.#deps.finishTimeoutMs()
-    if (limitMs === undefined) return undefined
-    return new MoveWait(this.#deps, { limitMs, isWanted, waiting: this.#waiting })
+  begin(isWanted: () => boolean, { worker, spentMs = 0 }: WaitTerms = {}): MoveWait | undefined {
+    const { finishTime, clock } = this.#deps
+    if (finishTime.endOf(clock.nowMs(), worker && formatWorkerId(worker)) === undefined)
+      return undefined
+    return new MoveWait(this.#deps, { spentMs, isWanted, waiting: this.#waiting })
   }
+}
+
+interface WaitTerms {
+  /** The command moves only this worker. */
+  readonly worker?: WorkerId
+  /** The part of `finishTimeoutMs` that earlier stages of the command have waited. */
+  readonly spentMs?: number
 }
 
 interface WaitingMove {
   readonly name: string
-  readonly untilMs: number
+  readonly untilMs: () => number
 }
 
 interface MoveWaitInit {
-  readonly limitMs: number
+  readonly spentMs: number
   readonly isWanted: () => boolean
   readonly waiting: Set<WaitingMove>
 }
@@ -71,6 +80,8 @@ export class MoveWait {
   readonly #deps: MoveWaitsDeps
   readonly #init: MoveWaitInit
   readonly #beganMs: number
+  #waitingMoves = 0
+  #waitedMs = 0
   readonly #answers = new WeakMap<HostProcess, Answer>()
 
   constructor(deps: MoveWaitsDeps, init: MoveWaitInit) {
@@ -83,29 +94,59 @@ export class MoveWait {
     return this.#deps.clock.nowMs() - this.#beganMs
   }
 
-  /** Whether moves still give way to running work. */
-  get isPatient(): boolean {
-    return this.ageMs < this.#init.limitMs && this.#init.isWanted() && !this.#deps.isPressed()
+  get isWaiting(): boolean {
+    return this.#waitingMoves > 0
+  }
+
+  /** The time from the command to the end of its last wait. */
+  get waitedMs(): number {
+    return this.isWaiting ? this.ageMs : this.#waitedMs
+  }
+
+  /** Whether the move of the worker still gives way to running work. */
+  isPatient(id: WorkerId): boolean {
+    const { clock, isPressed } = this.#deps
+    return clock.nowMs() < this.#endOf(id) && this.#init.isWanted() && !isPressed()
+  }
+
+  #endOf(id: WorkerId): number {
+    const { finishTime } = this.#deps
+    return (
+      finishTime.deadlineOf(this.#beganMs, formatWorkerId(id)) ??
+      this.#beganMs + (finishTime.settingMs ?? 0) - this.#init.spentMs
+    )
   }
 
   /** Resolves when the worker may move, has left, or has had its time. */
   async untilFree(id: WorkerId, stepAside: StepAside = (wait) => wait): Promise<void> {
-    if (await this.isBusy(id)) await stepAside(this.wait(id))
+    if (await this.isBusy(id)) await stepAside(this.wait(id).then(() => undefined))
   }
 
-  /** Like `untilFree`, for a worker that has just been busy. */
-  async wait(id: WorkerId): Promise<void> {
-    const { limitMs, waiting } = this.#init
-    const entry = { name: formatWorkerId(id), untilMs: this.#beganMs + limitMs }
+  /** Like `untilFree`, for workers that have just been busy. Resolves with the first of them that may move. */
+  async wait(first: WorkerId, others: readonly WorkerId[] = []): Promise<WorkerId> {
+    const { waiting } = this.#init
+    const entry = { name: formatWorkerId(first), untilMs: () => this.#endOf(first) }
     waiting.add(entry)
-    do await sleep(this.#deps.clock, ROUND_MS)
-    while (await this.isBusy(id))
+    this.#waitingMoves++
+    let free: WorkerId | undefined
+    while (free === undefined) {
+      await sleep(this.#deps.clock, ROUND_MS)
+      free = await this.firstFree([first, ...others])
+    }
+    this.#waitingMoves--
+    this.#waitedMs = this.ageMs
     waiting.delete(entry)
+    return free
+  }
+
+  async firstFree(ids: readonly WorkerId[]): Promise<WorkerId | undefined> {
+    for (const id of ids) if (!(await this.isBusy(id))) return id
+    return undefined
   }
 
   async isBusy(id: WorkerId): Promise<boolean> {
     const host = this.#deps.open.get(id)?.host
-    if (!host || !this.isPatient) return false
+    if (!host || !this.isPatient(id)) return false
     const busy = await this.#busyIn(host)
     return busy?.has(formatWorkerId(id)) ?? true
   }

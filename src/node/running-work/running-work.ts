@@ -1,4 +1,5 @@
 /** The responses that the processes of a node still send: waits for them before a stop, and counts those that are cut. */
+import type { FinishTime } from '../../base/finish-time.ts'
 import { addLimitCount } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
 import { type Clock, sleep } from '../../base/world.ts'
@@ -9,13 +10,13 @@ import type { PoolProcess } from '../processes/pool-process.ts'
 import type { Pools } from '../processes/pools.ts'
 import type { MoveWaits } from './move-waits.ts'
 
-/** What an old process gets without `finishTimeoutMs`. */
-export const GRACE_MS = 30_000
 const ROUND_MS = 200
 /** A process that has not cut its responses in this time is blocked. With less, a drain would miss the cuts of a busy process. */
 const CUT_MS = 5_000
 /** A busy site always has younger responses, and an operator need not hear of those. */
 const NOTABLE_MS = 1_000
+/** Past its time, a wait leaves hosts this long to cut the responses of workers that have left, and short requests to end. */
+const LAST_MS = 1_000
 /** The time that is left is shown in such steps, because commands print each change. */
 const SHOWN_STEP_S = 10
 
@@ -26,10 +27,12 @@ interface RunningWorkDeps {
   readonly waits: MoveWaits
   readonly log: Logger
   readonly clock: Clock
-  readonly finishTimeoutMs: () => number | undefined
+  readonly finishTime: FinishTime
 }
 
 interface FinishTerms {
+  /** When the drain or stop began. */
+  readonly commandMs: number
   /** The node gets no more requests. Otherwise only the responses that run now are waited for. */
   readonly isEmpty: boolean
   readonly isWanted: () => boolean
@@ -51,7 +54,10 @@ export class RunningWork {
     const waiting = this.#deps.waits.waiting ?? this.#waiting
     if (!waiting) return undefined
     const steps = Math.ceil((waiting.untilMs - this.#deps.clock.nowMs()) / 1_000 / SHOWN_STEP_S)
-    const limit = steps > 0 ? `, for at most ${steps * SHOWN_STEP_S} s more (finishTimeoutMs)` : ''
+    const limit =
+      steps > 0
+        ? `, for at most ${steps * SHOWN_STEP_S} s more (finishTimeoutMs; --finish-timeout sets another limit)`
+        : ''
     return `${WAITING}: ${waiting.what}${limit}`
   }
 
@@ -60,7 +66,7 @@ export class RunningWork {
     if (count === 0) return
     this.cut += count
     const todo =
-      this.#deps.finishTimeoutMs() === undefined
+      this.#deps.finishTime.settingMs === undefined
         ? '`finishTimeoutMs` or `edition: 2` lets responses finish'
         : 'their clients got an error'
     const message = `running responses were cut, because ${why}; ${todo}`
@@ -77,26 +83,32 @@ export class RunningWork {
   }
 
   /**
-   * Resolves when a stop would cut nothing. Cuts what still runs after `finishTimeoutMs`. Without that, waits for nothing.
+   * Resolves when a stop would cut nothing. Cuts what still runs when its time is over. Without a time, waits for nothing.
    * `isBlocked`: a process has not carried out the cut.
    */
-  async finish({ isEmpty, isWanted }: FinishTerms): Promise<{ isBlocked: boolean }> {
-    const { hosts, clock, finishTimeoutMs } = this.#deps
-    const limitMs = finishTimeoutMs()
+  async finish({ commandMs, isEmpty, isWanted }: FinishTerms): Promise<{ isBlocked: boolean }> {
+    const { hosts, clock, finishTime } = this.#deps
     let isBlocked = false
-    if (limitMs === undefined) return { isBlocked }
+    if (finishTime.endOf(commandMs) === undefined) return { isBlocked }
     const beganMs = clock.nowMs()
     while (isWanted()) {
+      const deadlineMs = finishTime.deadlineOf(commandMs)
+      const { settingMs = 0 } = finishTime
+      const untilMs = Math.max(beganMs, deadlineMs ?? beganMs + settingMs)
+      const isOver = clock.nowMs() >= untilMs + LAST_MS
+      const cuts = isOver && !(await this.#hasTurn(clock.nowMs() - beganMs))
       const ageMs = clock.nowMs() - beganMs
-      const cuts = ageMs >= limitMs
       const query = { ageMsMin: isEmpty ? 0 : ageMs, endsEventStreams: isEmpty }
       // A process that does not answer may be working on a response.
       const count = cuts ? 0 : await this.#ask(query, this.#processes, () => 1)
-      if (cuts) isBlocked = !(await this.#cut(query, limitMs))
+      const limit =
+        deadlineMs === undefined
+          ? `${settingMs} ms (finishTimeoutMs)`
+          : 'until --finish-timeout was over'
+      if (cuts) isBlocked = !(await this.#cut(query, `a drain or stop has waited ${limit}`))
       const saving = hosts.all.filter((host) => host.retiring && hosts.applicationOf(host))
       if (count > 0) {
-        const what = count === 1 ? '1 response' : `${count} responses`
-        this.#waiting = { what, untilMs: beganMs + limitMs }
+        this.#waiting = { what: count === 1 ? '1 response' : `${count} responses`, untilMs }
       } else if (saving.length > 0) {
         this.#waiting = { what: 'applications that have not exited yet', untilMs: 0 }
       } else break
@@ -106,9 +118,18 @@ export class RunningWork {
     return { isBlocked }
   }
 
+  /** A turn has its own time limit. If its response were cut, the client would not learn what the turn has changed. */
+  async #hasTurn(ageMsMin: number): Promise<boolean> {
+    const { hosts, clock } = this.#deps
+    const late = sleep(clock, LAST_MS).then(() => false)
+    const answers = hosts.serving.map((host) =>
+      Promise.race([host.call('has-turn', { ageMsMin }).catch(() => false), late]),
+    )
+    return (await Promise.all(answers)).includes(true)
+  }
+
   /** Resolves with false if a process takes too long. Its cuts are counted when it gets to them. */
-  #cut(query: ResponseQuery, limitMs: number): Promise<boolean> {
-    const why = `a drain or stop has waited ${limitMs} ms (finishTimeoutMs)`
+  #cut(query: ResponseQuery, why: string): Promise<boolean> {
     const cuts = this.#processes.map(async (each) =>
       this.onCut(await each.cutResponses(query), why),
     )

@@ -58,7 +58,10 @@ export class Course {
     if (isReached && !hasStoreTrouble) this.#stageMs += elapsedMs
     if (hasStoreTrouble) this.#info = { ...this.#info, waitsFor: 'the store' }
     else if (!isReached && this.#present.some((report) => report?.isWaiting))
-      this.#info = { ...this.#info, waitsFor: 'running responses (finishTimeoutMs)' }
+      this.#info = {
+        ...this.#info,
+        waitsFor: 'running responses (finishTimeoutMs; --finish-timeout sets another limit)',
+      }
     if (isAtLeast(this.#info.stage, 'undoing-tasks')) this.#end(reports, isReached)
     else this.#judge(hasStoreTrouble ? [] : reports, isReached && !hasStoreTrouble, nowMs)
     return this.#order(nowMs)

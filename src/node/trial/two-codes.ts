@@ -137,7 +137,7 @@ export class TwoCodes {
     await (stage === 'share' ? rollout.beforeFirstShare() : rollout.beforeAllWorkers())
     if (this.stop.why !== undefined) return
     this.#stage = stage
-    const wait = rollout.moves.beginWait(this.stop)
+    const wait = rollout.moves.beginStage(this.stop)
     if (stage === 'share') return this.#moveFirstShare(first, wait)
     if (hosts.current?.generation !== rollout.generation) hosts.promote(this.#host)
     await releases.finish()
@@ -189,6 +189,7 @@ export class TwoCodes {
     const { hosts, open } = this.#deps
     const { generation, moves } = this.#init.rollout
     if (!this.#host) return new Map()
+    await moves.afterTests()
     const old = await this.#old()
     if (hosts.current?.generation === generation) hosts.promote(old)
     await Promise.all(
@@ -236,7 +237,7 @@ export class TwoCodes {
       const untried = canaries.filter(
         ([one]) => !first.some((name) => parseWorkerId(name).class === one?.id.class),
       )
-      await rollout.moves.canaries(untried, this.#host!, stop, wait)
+      await rollout.moves.canaries(untried, this.#host!, { stop, wait, othersWait: true })
       if (stop.why !== undefined) throw new Error(stop.why)
     }
     await rollout.afterCanaries()
@@ -244,7 +245,12 @@ export class TwoCodes {
     const stranded = rollout.moves
       .old(rollout.generation)
       .filter(({ host }) => host.generation > hosts.generation)
-    await this.#moveAll([...new Set([...entries(this.#share), ...stranded])], wait)
+    // The workers that send responses follow with all others.
+    const share = [...new Set([...entries(this.#share), ...stranded])]
+    await this.#moveAll(
+      share.filter((worker) => !rollout.moves.holdsOthersUp(worker)),
+      wait,
+    )
   }
 
   #chooseShare(): string[] {
