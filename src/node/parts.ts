@@ -484,6 +484,7 @@ export function nodeParts(
       ...moving,
       isPaused: () => isLeaving() || lease.incarnation === 0,
       onlyUshers: () => deploy.running,
+      finishTimeoutMs: () => finishTime.settingMs,
       beforeRound: () => {
         scaler.round()
         hostBalancer.round()

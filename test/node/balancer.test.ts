@@ -21,6 +21,10 @@ const WORKERS = Array.from({ length: 20 }, (_, key) => ({
 }))
 
 interface Situation {
+  /** The utilisation of the event loop of the busy node. */
+  readonly loop?: number
+  /** Further figures of the worker with this number. */
+  readonly figuresOf?: (key: number) => object
   readonly isStoreFit?: boolean
   readonly onlyUshers?: boolean
   readonly isMemoryShort?: boolean
@@ -45,11 +49,12 @@ async function movesOf(situation: Situation = {}): Promise<number[]> {
   const clock = new VirtualClock()
   const busy = candidate('n1', {
     cpu: 0.8,
-    loop: 0.8,
+    loop: situation.loop ?? 0.8,
     workers: WORKERS.length,
     classes: [{ name: 'room', workers: WORKERS.length, cpu: 0.04, stateBytes: 100 }],
     ...(isMemoryShort && { memoryBytes: 95_000, memoryBytesMax: 100_000 }),
   })
+  const workers = WORKERS.map((worker, key) => ({ ...worker, ...situation.figuresOf?.(key) }))
   const seconds: number[] = []
   const second = (): number => clock.nowMs() / 1_000
   const move = (): Promise<never> => {
@@ -76,7 +81,7 @@ async function movesOf(situation: Situation = {}): Promise<number[]> {
       },
       gate,
       mover: { move, movingWorkers: () => [], isMoving: () => false },
-      hosts: { workers: { all: () => WORKERS, sample: () => WORKERS } },
+      hosts: { workers: { all: () => workers, sample: () => workers } },
       affinities: {
         refresh: () => undefined,
         of: () => (situation.isPinnedToOther ? { whyNot } : undefined),
@@ -93,6 +98,7 @@ async function movesOf(situation: Situation = {}): Promise<number[]> {
       isStoreFit: async () => isStoreFit,
       onlyUshers: () => onlyUshers,
       isPaused: () => false,
+      finishTimeoutMs: () => 30_000,
       beforeRound: () => undefined,
     },
   )
@@ -143,3 +149,22 @@ t.test('a starved node that was suspect for a moment does not pass for a new nod
   const state = (second: number): string => (isOtherSuspect(second) ? 'suspect' : 'alive')
   t.same(await movesOf({ other, state }), [], 'suspected of being dead')
 })
+
+t.test(
+  'only a full node moves workers with responses, when those have had their time',
+  async (t) => {
+    const firstMove = async (loop: number, figuresOf: (key: number) => object) =>
+      (await movesOf({ loop, figuresOf }))[0]
+    const isAbout = (second: number | undefined, due: number): boolean =>
+      second !== undefined && second >= due && second < due + 8
+    const old = { staysFor: 'response', yields: 'now' }
+    t.equal(await firstMove(0.8, () => old), undefined, 'the node is not full')
+    t.ok(isAbout(await firstMove(1, () => old), 5))
+    t.ok(isAbout(await firstMove(1, () => ({ ...old, yields: 'later' })), 30), 'young responses')
+    t.equal(await firstMove(1, () => ({ staysFor: 'event' })), undefined, 'a long event')
+    const polled = { staysFor: 'event', yields: 'now', cannotMove: 'a turn has run for 3 s' }
+    t.ok(isAbout(await firstMove(1, () => polled), 5), 'long polls')
+    const isTooYoung = (key: number) => (key < 5 ? { ageMs: 0 } : old)
+    t.ok(isAbout(await firstMove(1, isTooYoung), 15), 'workers without responses come first')
+  },
+)

@@ -4,6 +4,7 @@ import type { TimerHandle, World } from '../../base/world.ts'
 import type { ConfigFile } from '../../config/schema.ts'
 import type { LoadVector } from '../../gossip/types.ts'
 import { machineCost, scaleOf, withDemand } from '../../placement/cost.ts'
+import { FullNode } from '../../placement/full-node.ts'
 import { USHER } from '../../placement/limits.ts'
 import { isAbove } from '../../placement/memory-limits.ts'
 import { isMisplaced } from '../../placement/plan.ts'
@@ -23,6 +24,9 @@ import type { Affinities } from './affinities.ts'
 import type { Gate } from './gate.ts'
 import { GaveWay, type Mover } from './mover.ts'
 import type { Placer } from './placer.ts'
+
+/** A worker with less than this part of the mean work would not relieve a full node. */
+const WORK_PART_MIN = 0.2
 
 type Outcome = 'moved' | 'gave way' | 'failed'
 
@@ -52,6 +56,7 @@ interface BalancerInit {
   readonly isStoreFit: () => Promise<boolean>
   /** True while workers move only to relieve memory. */
   readonly onlyUshers: () => boolean
+  readonly finishTimeoutMs?: () => number | undefined
   /** True while this node should start no moves of its own. */
   readonly isPaused: () => boolean
   /** Evens out the hosts of this node. Workers that it moves stay on the node in this round. */
@@ -66,6 +71,9 @@ export class Balancer {
   readonly #deps: BalancerDeps
   readonly #init: BalancerInit
   readonly #rebalancer = new Rebalancer()
+  readonly #full = new FullNode()
+  /** The workers with running work that the last round was free to move. */
+  #yielding: ReadonlySet<string> = new Set()
   #timer: TimerHandle | undefined
 
   constructor(deps: BalancerDeps, init: BalancerInit) {
@@ -114,20 +122,47 @@ export class Balancer {
     const self = reported && load && { ...reported, load, memoryBytesAim }
     if (!self) return
     const peers = this.#peersOf(self, candidates)
+    const { hysteresis, rebalanceIntervalMs } = this.#init.limits()
+    this.#full.update(self.load, world.clock.nowMs(), 2 * rebalanceIntervalMs)
+    this.#yielding = new Set()
     const workers = {
       all: () => this.#movables(hosts.workers.all()),
       some: (idleMax: number) => {
         const sampled = hosts.workers.sample(idleMax)
         affinities.refresh(sampled)
+        this.#yielding = this.#yieldingAmong(sampled, self.load)
         return this.#withDoubts(this.#movables(sampled), peers)
       },
     }
-    const { hysteresis } = this.#init.limits()
     const batches = this.#rebalancer.round(
       { nowMs: world.clock.nowMs(), self, peers, workers },
       { random: world.random, nMachines: candidates.length, hysteresis },
     )
-    for (const batch of batches) void this.#moveInTurn(batch)
+    for (const batch of batches) void this.#moveInTurn(batch, this.#yielding)
+  }
+
+  /** A full node gives away workers without responses first, and then those whose responses have had their time. */
+  #yieldingAmong(workers: readonly KnownWorker[], load: LoadVector): Set<string> {
+    const { fullMs } = this.#full
+    if (fullMs === 0) return new Set()
+    const { classStays, finishTimeoutMs } = this.#init
+    const loopOf = ({ cpuShare, loopShare = cpuShare }: KnownWorker): number => loopShare
+    const sumOf = (some: readonly KnownWorker[]): number =>
+      some.reduce((sum, worker) => sum + loopOf(worker), 0)
+    // An event loop is also busy while it waits for a core, so only the proportions tell.
+    const total = sumOf(workers)
+    const movable = workers.filter((worker) => !classStays(worker.class))
+    const others = sumOf(movable.filter(({ staysFor, cannotMove }) => !staysFor && !cannotMove))
+    if (!this.#full.givesUpResponses(total > 0 ? others / total : 0)) return new Set()
+    // Otherwise clients could keep their worker here with one response after another.
+    const haveHadTime = fullMs >= (finishTimeoutMs?.() ?? 0)
+    const loopMin = (WORK_PART_MIN * total) / Math.max(1, load.workers)
+    const yielding = movable.filter(
+      (worker) =>
+        (worker.yields === 'now' || (worker.yields === 'later' && haveHadTime)) &&
+        loopOf(worker) >= loopMin,
+    )
+    return new Set(yielding.map(formatWorkerId))
   }
 
   #peersOf(self: Peer, candidates: readonly Candidate[]): Peer[] {
@@ -191,20 +226,28 @@ export class Balancer {
     const how = { speed: this.#init.speed(), stretch: this.#init.stretch() }
     return Array.from(workers)
       .filter((worker) => !mover.isMoving(worker))
-      .map((worker) => ({
-        id: formatWorkerId(worker),
-        demand: demandOf(worker, how),
-        stateBytes: worker.stateBytes,
-        ageMs: worker.ageMs,
-        ...(worker.cannotMove !== undefined && { cannotMove: worker.cannotMove }),
-        stays: this.#init.classStays(worker.class) || worker.staysFor !== undefined,
-        affinity: affinities.of(worker, worker.traffic),
-      }))
+      .map((worker) => {
+        const id = formatWorkerId(worker)
+        const { cannotMove, staysFor } = this.#yielding.has(id)
+          ? ({} as Partial<KnownWorker>)
+          : worker
+        return {
+          id,
+          demand: demandOf(worker, how),
+          stateBytes: worker.stateBytes,
+          ageMs: worker.ageMs,
+          ...(cannotMove !== undefined && { cannotMove }),
+          stays: this.#init.classStays(worker.class) || staysFor !== undefined,
+          affinity: affinities.of(worker, worker.traffic),
+        }
+      })
   }
 
-  async #moveInTurn(batch: Batch): Promise<void> {
+  async #moveInTurn(batch: Batch, yielding: ReadonlySet<string>): Promise<void> {
     for (const move of batch.moves) {
-      const outcome = (await this.#mayGoOn(batch)) ? await this.#move(move, batch.why) : 'failed'
+      const outcome = (await this.#mayGoOn(batch))
+        ? await this.#move(move, batch.why, yielding.has(move.worker))
+        : 'failed'
       if (outcome === 'failed') {
         this.#rebalancer.giveUp(batch)
         return
@@ -240,14 +283,23 @@ export class Balancer {
   }
 
   /** The mover logs why a move has failed. */
-  async #move({ worker, to, costs }: MoveProposal, why: Decision['why']): Promise<Outcome> {
+  async #move(
+    { worker, to, costs }: MoveProposal,
+    why: Decision['why'],
+    isForOverload: boolean,
+  ): Promise<Outcome> {
     const { mover, placer, gate, world } = this.#deps
     const candidates = [...costs, ...this.#excluded(costs, parseWorkerId(worker).class)]
     const atMs = world.clock.wallMs()
     const by = this.#init.node
     try {
       const id = parseWorkerId(worker)
-      await mover.move(id, to, { atMs, subject: worker, why, by, candidates, chosen: to })
+      await mover.move(
+        id,
+        to,
+        { atMs, subject: worker, why, by, candidates, chosen: to },
+        { isForOverload },
+      )
       placer.sentTo(to, id)
       gate.onMoved(to)
       return 'moved'
