@@ -21,8 +21,10 @@ import {
   drainFront,
   frontDrainText,
   isDrained,
+  isStopping,
   sharingFronts,
   undrainFront,
+  untilStopped,
 } from './front-commands.ts'
 import type { FinishOptions, ReadOptions } from './terminal/options.ts'
 import { EXIT, ignoreClosedOutput, print, printJson } from './terminal/output.ts'
@@ -66,14 +68,16 @@ export async function drain(
     const report = await changing<DrainReport | FrontDrainReport>(
       options,
       async (client, members, info) => {
+        const inTime = <T>(work: () => Promise<T>) =>
+          withDeadline(options, { isAddressed: (member) => member.id === id }, work)
+        const named = members.find((member) => member.id === id && member.role === 'front')
+        if (named && (await isStopping(named)))
+          return inTime(() => untilStopped(named, cancelSignal))
         const front = sharingFronts(info).find((each) => each.id === id)
         const cordoned = members.some((member) => member.id === id && member.cordoned)
-        if (front === undefined) {
-          return withDeadline(options, { isAddressed: (member) => member.id === id }, () =>
-            drainNode(client, { id, cordoned }, cancelSignal),
-          )
-        }
-        const drained = await drainFront(front)
+        if (front === undefined)
+          return inTime(() => drainNode(client, { id, cordoned }, cancelSignal))
+        const drained = await inTime(() => drainFront(front))
         if (cancelSignal.aborted) await undrainFront(front)
         return drained
       },
@@ -113,6 +117,7 @@ export async function drainNode(
   client: AdminClient,
   before: NodeBefore,
   cancelSignal?: AbortSignal,
+  forRestart?: true,
 ): Promise<DrainReport> {
   const { id } = before
   let undrained: Promise<void> | undefined
@@ -125,7 +130,7 @@ export async function drainNode(
   try {
     const report = await withProgress(
       () => leftText(client, id),
-      () => client.call('drain', { id }),
+      () => client.call('drain', { id, forRestart }),
     )
     // The signal may have been aborted before the listener was added.
     if (cancelSignal?.aborted && undrained === undefined) putBack()

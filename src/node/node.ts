@@ -34,7 +34,7 @@ export class Node {
   readonly #storeUrl: string
   /** That of the member, with the classes that once had schedules. */
   #config: Config
-  #preparesStop = false
+  #isDrainedForRestart = false
 
   constructor(deps: NodeDeps, init: NodeInit) {
     this.#deps = deps
@@ -174,7 +174,8 @@ export class Node {
     }
   }
 
-  async drain(): Promise<DrainReport> {
+  async drain(isForRestart = false): Promise<DrainReport> {
+    this.#isDrainedForRestart = isForRestart
     const { admission, runningWork, finishTime } = this.#parts
     const { clock } = this.#deps.world
     const commandMs = clock.nowMs()
@@ -204,7 +205,6 @@ export class Node {
   async prepareStop(): Promise<void> {
     const { open, waits, runningWork } = this.#parts
     const commandMs = this.#deps.world.clock.nowMs()
-    this.#preparesStop = true
     if (!this.isAlone) {
       const moving = this.#moveOff().then(() => true)
       for (let spentMs = 0; spentMs < STOP_DRAIN_MS; spentMs += waits.isWaiting ? 0 : STOP_CHECK_MS)
@@ -272,7 +272,7 @@ export class Node {
         this.#parts.scaler.note,
         deploy.note,
         this.#parts.runningWork.note,
-        this.#preparesStop && 'it is stopping',
+        this.#deps.member.stopPhase !== undefined && 'it is stopping',
         admission.draining && 'draining',
         admission.cordoned && 'cordoned',
         minority &&
@@ -282,6 +282,7 @@ export class Node {
       lastNotes: [hasOtherMap && 'it accepts no new workers until the cluster files are the same'],
       requestsPerSecond: children.requestsPerSecond,
       runningJobs: jobs.counts.running,
+      ...(admission.draining && this.#isDrainedForRestart && { isDrainedForRestart: true }),
       ...(commitMs !== undefined && { commitMs }),
       ...(oldSnapshot && { oldSnapshot }),
       ...(deploy.warnings.length > 0 && { codeWarnings: deploy.warnings }),
@@ -343,6 +344,7 @@ export class Node {
 
   setFlags(flags: { draining?: boolean; cordoned?: boolean }): void {
     this.#parts.admission.set(flags)
+    if (flags.draining !== undefined) this.#isDrainedForRestart = false
     if (flags.draining === false) this.#deps.member.sickWatch.reset()
     void this.#parts.children.hosts.claimNone()
     this.#deps.log.info(flags, 'flags changed')
