@@ -231,6 +231,21 @@ t.test('with `stop-first`, the old copy has ended before the new copy loads', as
   t.equal(await cutResponses(cluster), 0)
 })
 
+t.test('a deadline cuts the responses of an application, which still saves', async (t) => {
+  const old = await pidOf('site')
+  const download = await begin(urlOf('site', 'streams&gate=endless'))
+  const unanswered = pidOf('site', 'gate=unanswered').catch(() => 'cut')
+  await app.noted('unanswered')
+  const { node } = await app.worker('site', 'all').info()
+  const drain = await command(cluster, 'drain', node, '--finish-timeout', '0').ended
+  t.match(drain, { code: 1, stdout: /has cut \d running responses/ })
+  t.equal(await download.ended, 'cut')
+  t.not(await unanswered, old)
+  // The timers of its gates keep it alive, and the node does not wait for its `stopTimeoutMs`.
+  t.same(storyOf(old).slice(-3), ['SIGTERM', 'server closed', 'saved'])
+  await cluster.post(`/api/nodes/${node}/undrain`)
+})
+
 t.test('the stop of the last node signals its applications', async (t) => {
   await until('n1 is drained', async () => (await command(cluster, 'drain', 'n1').ended).code === 0)
   const pid = await pidOf('editor')
