@@ -68,15 +68,16 @@ export async function drain(
     const report = await changing<DrainReport | FrontDrainReport>(
       options,
       async (client, members, info) => {
-        const atFront = (work: () => Promise<FrontDrainReport>) =>
+        const inTime = <T>(work: () => Promise<T>) =>
           withDeadline(options, { isAddressed: (member) => member.id === id }, work)
         const named = members.find((member) => member.id === id && member.role === 'front')
         if (named && (await isStopping(named)))
-          return atFront(() => untilStopped(named, cancelSignal))
+          return inTime(() => untilStopped(named, cancelSignal))
         const front = sharingFronts(info).find((each) => each.id === id)
         const cordoned = members.some((member) => member.id === id && member.cordoned)
-        if (front === undefined) return drainNode(client, { id, cordoned }, cancelSignal)
-        const drained = await atFront(() => drainFront(front))
+        if (front === undefined)
+          return inTime(() => drainNode(client, { id, cordoned }, cancelSignal))
+        const drained = await inTime(() => drainFront(front))
         if (cancelSignal.aborted) await undrainFront(front)
         return drained
       },
