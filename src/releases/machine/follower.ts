@@ -274,6 +274,8 @@ export class Follower {
   unstage(): Promise<void> {
     return this.#inTurn(() => {
       this.#stage = undefined
+      // A node may still run the staged code, and the command may be lost before it takes that code back.
+      this.#settledRank = -1
       return this.#apply(this.#record.local.accepted)
     })
   }

@@ -58,7 +58,11 @@ export class Member {
     this.machine = machine
     this.process = process
     this.boot = boot
-    const write = (...args: unknown[]): void => world.say(`${id}: ${args.at(-1)}`)
+    const write = (...args: unknown[]): void => {
+      world.say(`${id}: ${args.at(-1)}`)
+      const { err } = args[0] as { err?: unknown }
+      if (err instanceof TypeError) world.violate(`a fault of the code or a model: ${err.stack}`)
+    }
     this.log = { info: write, warn: write, error: write } as unknown as Logger
     const record = { ...disk.saved, inUse: [] }
     const loader = loaderOf(world, disk)

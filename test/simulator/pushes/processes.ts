@@ -51,8 +51,6 @@ export class Process {
 
   tell(): void {}
 
-  killAfter(): void {}
-
   async claimNone(): Promise<void> {}
 
   cutOffAtOnce(): void {
@@ -109,11 +107,12 @@ class Supervisor {
     process.end()
   }
 
-  async retire(process: Process, { empty }: { empty?: () => Promise<void> } = {}): Promise<void> {
+  outdate(process: Process, { empty }: { empty?: () => Promise<void> } = {}): void {
+    if (process.retiring) return
     process.retiring = true
-    await sleep(LINGER_MS)
-    await empty?.()
-    process.end()
+    void sleep(LINGER_MS)
+      .then(empty)
+      .then(() => process.end())
   }
 
   protected findCurrent(): void {
@@ -149,12 +148,12 @@ export class Pools extends Supervisor {
 
   replace(pool: Process): void {
     this.promote(pool)
-    for (const old of this.all) if (old !== pool && !old.retiring) void this.retire(old)
+    for (const old of this.all) if (old !== pool) this.outdate(old)
     this.settle(pool.generation)
   }
 
   withdraw(pool: Process): void {
-    void this.retire(pool)
+    this.outdate(pool)
     this.findCurrent()
   }
 
@@ -217,10 +216,6 @@ export class Hosts extends Supervisor {
     this.current = before
     this.findCurrent()
     this.current ??= host
-  }
-
-  graceOf(): number {
-    return 0
   }
 
   stopsFirst(): boolean {
