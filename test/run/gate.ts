@@ -17,6 +17,7 @@ export const GATE: readonly string[] = [
   'test/sim/move-area.long.test.ts',
   // Pushes.
   contract('releases/cluster'),
+  'test/sim/pushes-area.long.test.ts',
   // Running work ends whole.
   contract('running-work/responses'),
   // PostgreSQL.
