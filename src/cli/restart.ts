@@ -122,8 +122,8 @@ async function* restartAll(
     remark(`nothing was restarted; to replace fronts, name them: aries restart ${others.join(' ')}`)
   }
   const ids = named.length === 0 ? [...valid, ...fronts.keys()] : named
-  // A node that a broken restart has left drained could not take the workers of the others.
-  const leftOver = (await leftDrained(client, cluster)).filter((id) => valid.has(id))
+  // A member that a broken restart has left drained could not take the workers or addresses of the others.
+  const leftOver = (await leftDrained(client, cluster)).filter((id) => ids.includes(id))
   for (const id of new Set([...leftOver, ...ids])) {
     if (cancelSignal.aborted) return
     const front = fronts.get(id)
@@ -135,10 +135,13 @@ async function* restartAll(
   }
 }
 
-async function leftDrained(client: AdminClient, { members }: ClusterInfo): Promise<string[]> {
-  if (!members.some(({ draining }) => draining)) return []
-  const statuses = await client.call('status').catch(() => [])
-  return statuses.filter((status) => status.isDrainedForRestart).map(({ id }) => id)
+async function leftDrained(client: AdminClient, cluster: ClusterInfo): Promise<string[]> {
+  const ofNodes = cluster.members.some(({ draining }) => draining) ? [client.call('status')] : []
+  const ofFronts = sharingFronts(cluster)
+    .filter(({ state }) => state === 'alive')
+    .map((front) => withMember(front, async (own) => [(await own.call('front')).status]))
+  const statuses = await Promise.all([...ofNodes, ...ofFronts].map((each) => each.catch(() => [])))
+  return statuses.flat().flatMap(({ id, isDrainedForRestart }) => (isDrainedForRestart ? [id] : []))
 }
 
 function frontsAmong(cluster: ClusterInfo, named: readonly string[]): Map<string, ClusterMember> {

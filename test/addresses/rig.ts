@@ -12,6 +12,7 @@ import { canMakeMachines, Machines, SWITCH_ADDRESS } from '../helpers/machines.t
 import { pairFiles } from '../helpers/tls.ts'
 import { until } from '../helpers/until.ts'
 
+export const KEY = 'the key of the fronts that share'
 export const ADDRESS = '10.77.0.100'
 export const ADDRESS6 = 'fd77::100'
 export const PORTS = {
@@ -143,7 +144,7 @@ export class Rig {
     }
     const settings = {
       ...times,
-      key: 'the key of the fronts that share',
+      key: KEY,
       store: `sqlite:${join(this.folder, 'aries.db')}`,
       admin: { password: PASSWORD },
       host: { ...times.host, spare: false, sleepAfterMs: 500 },

@@ -6,7 +6,8 @@ import { connect, type Socket } from 'node:net'
 import { join } from 'node:path'
 import t from 'tap'
 import { isInstalled } from '../../addresses/programs.ts'
-import { ADDRESS, ADDRESS6, PORTS, Rig, whyNoVirtualIps } from '../../addresses/rig.ts'
+import { ADDRESS, ADDRESS6, KEY, PORTS, Rig, whyNoVirtualIps } from '../../addresses/rig.ts'
+import { askAdmin } from '../../helpers/admin.ts'
 import { inOwnNetwork, SWITCH_ADDRESS } from '../../helpers/machines.ts'
 import { until } from '../../helpers/until.ts'
 
@@ -303,6 +304,25 @@ t.test('a deadline ends the wait of a drain for responses', { skip }, async (t) 
   await until('the drain waits', () => rig.log('f1').includes('moving the address'))
   t.match(await rig.aries('f2', 'drain', 'f1', '--finish-timeout', '0'), { code: 0 })
   t.match([await earlier, await outcome], [{ code: 0 }, 'cut'])
+})
+
+t.test('a repeated restart begins with the front that was left drained', { skip }, async (t) => {
+  const rig = await Rig.create({ fronts: 2, virtualAddresses: [ADDRESS] })
+  t.teardown(() => rig.stop())
+  await rig.startAll()
+  await rig.holder(ADDRESS)
+  // As a restart does before it is killed.
+  const url = `http://${rig.hostOf('f2')}:7300/api/fronts/f2/drain`
+  const body = { optional: true, forRestart: true }
+  await askAdmin(url, { key: KEY, isEncrypted: true, body })
+  t.equal((await rig.status('f2')).isDrained, true)
+  await rig.holder(ADDRESS, (id) => id === 'f1')
+  const { code, stdout } = await rig.aries('f1', 'restart', '--json')
+  t.match(
+    [code, JSON.parse(stdout)],
+    [0, [{ node: 'f2' }, { node: 'f1', addresses: [{ to: 'f2' }] }]],
+  )
+  t.equal((await rig.status('f2')).isDrained, false)
 })
 
 t.test('a forced drain takes the address of a front, which stays out', { skip }, async (t) => {
