@@ -3,7 +3,11 @@ import { setImmediate } from 'node:timers/promises'
 import t from 'tap'
 import type { AdminClient } from '../../src/cli/admin/client.ts'
 import { rollOut } from '../../src/cli/deploy/deploy.ts'
-import { type CodeSwitch, switchCode } from '../../src/releases/command/switch-code.ts'
+import {
+  type CodeSwitch,
+  type DeployOrder,
+  switchCode,
+} from '../../src/releases/command/switch-code.ts'
 
 /** Three nodes whose code has not changed. `events` gets the begin and the end of each change of tasks. */
 function clientOf(events: string[], unreachable?: string): AdminClient {
@@ -21,6 +25,32 @@ function clientOf(events: string[], unreachable?: string): AdminClient {
   }
   return { call } as unknown as AdminClient
 }
+
+t.test('the next node tries all stored states if the first node has stopped', async (t) => {
+  const triesAll: string[] = []
+  const { call } = clientOf([], 'n1')
+  const noting = (name: 'deploy', order: { id: string; ownStatesOnly?: boolean }) => {
+    if (name === 'deploy' && !order.ownStatesOnly) triesAll.push(order.id)
+    return call(name, order)
+  }
+  const options = { goesOnWithout: async () => true }
+  for await (const { failure } of rollOut({ call: noting } as never, undefined, options))
+    t.equal(failure, null)
+  t.same(triesAll.splice(0), ['n1', 'n2'], 'one node after another')
+
+  const nodes = ['n1', 'n2', 'n3'].map((id) => ({ id }))
+  const some = async (asked: typeof nodes, ask: (node: object) => Promise<unknown>) => {
+    const answers = await Promise.all(asked.map(async (node) => [node, await ask(node)] as const))
+    return new Map(answers.filter(([{ id }]) => id !== 'n1'))
+  }
+  const deploy = async ({ id }: { id: string }, { ownStatesOnly }: DeployOrder) => {
+    if (ownStatesOnly === false) triesAll.push(id)
+    return { failure: null }
+  }
+  const admin = { nextGeneration: async () => 2, deploy, onDeployed() {} }
+  await switchCode({ cluster: { some }, nodes, admin, goesBack: false, isUrgent: false } as never)
+  t.same(triesAll, ['n1', 'n2'], 'all nodes at once')
+})
 
 t.test('a node changes its tasks when those of the node before are warm', async (t) => {
   const events: string[] = []

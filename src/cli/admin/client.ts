@@ -231,6 +231,8 @@ export class AdminClient {
   }
 }
 
+export type AdminCalls = Pick<AdminClient, 'call'>
+
 interface AdminRequest extends Omit<Dispatcher.RequestOptions, 'origin'> {
   readonly isFile?: boolean
 }

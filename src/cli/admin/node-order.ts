@@ -1,11 +1,11 @@
 import { AriesError } from '../../base/errors.ts'
 import { compareNaturally } from '../../base/natural-order.ts'
 import { remark } from '../terminal/output.ts'
-import type { AdminClient } from './client.ts'
+import type { AdminCalls } from './client.ts'
 
 /** The named nodes in the given order, or all live nodes. Throws when a named node or all nodes are not alive. */
 export async function nodesInOrder(
-  client: AdminClient,
+  client: AdminCalls,
   named: readonly string[] | undefined,
 ): Promise<readonly string[]> {
   const { members } = await client.call('cluster')

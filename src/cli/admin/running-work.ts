@@ -3,7 +3,7 @@ import { count, harmless } from '../../admin/text.ts'
 import { type NodeStatusInfo, type ResponsesInfo, WAITING } from '../../wire/rpc.ts'
 import type { Aborted } from '../../wire/slow-turns.ts'
 import { remark } from '../terminal/output.ts'
-import type { AdminClient } from './client.ts'
+import type { AdminCalls } from './client.ts'
 
 /** What a node waits for, as a line of progress. */
 export function waitText(status: NodeStatusInfo | undefined): string | undefined {
@@ -12,7 +12,7 @@ export function waitText(status: NodeStatusInfo | undefined): string | undefined
 }
 
 /** Call it before a change. The returned function names what was cut or aborted since, and the responses that still run. */
-export async function watchResponses(client: AdminClient): Promise<() => Promise<void>> {
+export async function watchResponses(client: AdminCalls): Promise<() => Promise<void>> {
   // Members of 0.7.0 do not count.
   const ask = (): Promise<readonly ResponsesInfo[]> => client.call('responses').catch(() => [])
   const before = new Map((await ask()).map((info) => [info.node, info]))

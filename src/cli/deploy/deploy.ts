@@ -2,7 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { ClusterMember } from '../../admin/api.ts'
 import { count, harmless, milliseconds } from '../../admin/text.ts'
 import { DEPLOYING, type DeployReport } from '../../wire/rpc.ts'
-import { type AdminClient, withClient } from '../admin/client.ts'
+import { type AdminCalls, withClient } from '../admin/client.ts'
 import { withDeadline } from '../admin/deadline.ts'
 import { nodesInOrder } from '../admin/node-order.ts'
 import { printReports } from '../admin/reports.ts'
@@ -25,6 +25,13 @@ export interface DeployOptions extends FinishOptions {
 interface DeployOrder {
   readonly id: string
   readonly generation: number
+}
+
+interface RollOutOptions {
+  readonly cancelSignal?: AbortSignal
+  readonly skipsWait?: true
+  /** Asked when the deploy of a node has failed. True: the node is left out, and the other nodes go on. */
+  readonly goesOnWithout?: (id: string) => Promise<boolean>
 }
 
 interface ComparedReport extends DeployReport {
@@ -72,9 +79,9 @@ function pushedText(release: string): string {
  * up the next. `wanted` absent: all live nodes.
  */
 export async function* rollOut(
-  client: AdminClient,
+  client: AdminCalls,
   wanted: readonly string[] | undefined,
-  { cancelSignal, skipsWait }: { cancelSignal?: AbortSignal; skipsWait?: true } = {},
+  { cancelSignal, skipsWait, goesOnWithout }: RollOutOptions = {},
 ): AsyncGenerator<ComparedReport> {
   const nodes = await nodesInOrder(client, wanted)
   if (nodes.length === 0) {
@@ -93,7 +100,9 @@ export async function* rollOut(
   const begun: NodeDeploy[] = []
   const hasFailed = (): boolean => begun.some((each) => each.hasFailed)
   async function* read({ report: answer }: NodeDeploy): AsyncGenerator<ComparedReport> {
-    const { holdsTasks, ...report } = await answer
+    const given = await answer
+    if (given === undefined) return
+    const { holdsTasks, ...report } = given
     if (holdsTasks) holding.push(report.node)
     else if (report.failure === null) switched = report.node
     unjudged.push(report)
@@ -102,17 +111,20 @@ export async function* rollOut(
     if (isKnown && !isUnchanged(report)) newest ??= report
     if (newest || !isKnown) yield* unjudged.splice(0).map((each) => compared(each, newest))
   }
+  /** Whether a node has tried the code on the stored states of all nodes. */
+  let areStatesTried = false
   try {
     for (const id of nodes) {
       if (cancelSignal?.aborted || hasFailed()) break
       const how = {
-        ...(id !== nodes[0] && { ownStatesOnly: true }),
+        ...(areStatesTried && { ownStatesOnly: true }),
         ...((id !== nodes.at(-1) || begun.length > 0) && { holdsTasks: true }),
         ...(skipsWait && { skipsWait }),
       }
-      const own = new NodeDeploy(client, { id, generation, ...how })
+      const own = new NodeDeploy(client, { id, generation, ...how }, goesOnWithout)
       begun.push(own)
       await own.untilOverOrWaiting()
+      areStatesTried ||= !own.isLeftOut
       while (begun[0]?.isOver && !hasFailed()) yield* read(begun.shift()!)
     }
     for (const each of begun) yield* read(each)
@@ -127,26 +139,42 @@ export async function* rollOut(
 
 /** The deploy of one node, which may go on beside those of the next nodes. */
 class NodeDeploy {
-  readonly report: Promise<DeployReport>
+  /** Undefined: the node is left out. */
+  readonly report: Promise<DeployReport | undefined>
+  isLeftOut = false
   isOver = false
   hasFailed = false
-  readonly #client: AdminClient
+  readonly #client: AdminCalls
   readonly #order: DeployOrder
   readonly #over: Promise<void>
 
-  constructor(client: AdminClient, order: DeployOrder) {
+  constructor(
+    client: AdminCalls,
+    order: DeployOrder,
+    goesOnWithout: RollOutOptions['goesOnWithout'],
+  ) {
     this.#client = client
     this.#order = order
-    this.report = deployOn(client, order)
+    this.report = this.#deploy(goesOnWithout)
     this.#over = this.report
       .then(
-        ({ failure }) => failure !== null,
+        (report) => report !== undefined && report.failure !== null,
         () => true,
       )
       .then((hasFailed) => {
         this.hasFailed = hasFailed
         this.isOver = true
       })
+  }
+
+  async #deploy(goesOnWithout: RollOutOptions['goesOnWithout']): Promise<DeployReport | undefined> {
+    const report = deployOn(this.#client, this.#order)
+    const isDone = await report.then(
+      ({ failure }) => failure === null,
+      () => false,
+    )
+    this.isLeftOut = !isDone && (await goesOnWithout?.(this.#order.id)) === true
+    return this.isLeftOut ? undefined : report
   }
 
   async untilOverOrWaiting(): Promise<void> {
@@ -162,14 +190,14 @@ class NodeDeploy {
 }
 
 /** Deploys on one node, and prints what the node waits for. */
-export function deployOn(client: AdminClient, order: DeployOrder): Promise<DeployReport> {
+export function deployOn(client: AdminCalls, order: DeployOrder): Promise<DeployReport> {
   return withProgress(
     () => noteOf(client, order.id),
     () => client.call('deploy', order),
   )
 }
 
-export async function nextGeneration(client: AdminClient): Promise<number> {
+export async function nextGeneration(client: AdminCalls): Promise<number> {
   const processes = (await client.call('status')).flatMap((status) => status.processes)
   return Math.max(1, ...processes.map((each) => each.generation)) + 1
 }
@@ -188,7 +216,7 @@ function compared(report: DeployReport, newest: DeployReport | undefined): Compa
   return { ...report, warning: `runs other code than ${newest!.node}: ${why}; ${todo}` }
 }
 
-async function noteOf(client: AdminClient, id: string): Promise<string | undefined> {
+async function noteOf(client: AdminCalls, id: string): Promise<string | undefined> {
   const statuses = await client.call('status')
   const status = statuses.find((each) => each.id === id)
   const note = status?.notes.find((each) => each.startsWith(DEPLOYING))

@@ -1,7 +1,8 @@
 /** The deploys of a push or rollback, through the admin API of the nodes. */
-import type { AdminClient } from '../admin/client.ts'
+import type { AdminCalls } from '../admin/client.ts'
 import { watchResponses } from '../admin/running-work.ts'
 import type { releasesCode } from '../members/releases.ts'
+import { anyNode } from './any-node.ts'
 import { deployOn, nextGeneration, reportText, rollOut } from './deploy.ts'
 import { trialOfPush } from './trial.ts'
 
@@ -10,20 +11,21 @@ export type Tools = Parameters<Commands['rollback']>[2]
 
 /** `signal`: aborted by Ctrl-C. Call `remarkOnResponses` at the end of the command. */
 export function deployTools(
-  clientAt: (admin: string) => AdminClient,
+  clientAt: (admin: string) => AdminCalls,
   signal: AbortSignal,
   say: (text: string) => void,
 ): Pick<Tools, 'deploy' | 'nodeAdmin'> & { remarkOnResponses: () => Promise<void> } {
   let watching: ReturnType<typeof watchResponses> | undefined
-  const watch = (client: AdminClient): Promise<unknown> => (watching ??= watchResponses(client))
+  const watch = (client: AdminCalls): Promise<unknown> => (watching ??= watchResponses(client))
   /** A node may be waiting for responses, which takes minutes. Ctrl-C ends that wait. */
-  const endingWaits = <T>(client: AdminClient, work: () => Promise<T>): Promise<T> => {
+  const endingWaits = <T>(client: AdminCalls, work: () => Promise<T>): Promise<T> => {
     const endWait = (): void => void client.call('canceltrial').catch(() => undefined)
     signal.addEventListener('abort', endWait)
     return work().finally(() => signal.removeEventListener('abort', endWait))
   }
-  const deploy: Tools['deploy'] = async (admin, nodes, trial) => {
-    const client = clientAt(admin)
+  const deploy: Tools['deploy'] = async ({ nodes: reached, goesOnWithout, trial }) => {
+    const nodes = reached.map(({ id }) => id)
+    const client = anyNode(new Map(reached.map(({ id, address }) => [id, clientAt(address)])))
     await watch(client)
     if (trial) {
       const { durationMs, ...hooks } = trial
@@ -34,7 +36,7 @@ export function deployTools(
       )
     }
     return endingWaits(client, async () => {
-      for await (const report of rollOut(client, nodes, { cancelSignal: signal })) {
+      for await (const report of rollOut(client, nodes, { cancelSignal: signal, goesOnWithout })) {
         if (report.failure !== null) return `${report.node}: ${report.failure}`
         say(reportText(report, []))
       }

@@ -16,7 +16,7 @@ import {
   type TrialInfo,
   type TurnTotals,
 } from '../../wire/trial.ts'
-import { type AdminClient, changing } from '../admin/client.ts'
+import { type AdminCalls, changing } from '../admin/client.ts'
 import { nodesInOrder } from '../admin/node-order.ts'
 import { waitText, watchResponses } from '../admin/running-work.ts'
 import type { FinishOptions, ReadOptions } from '../terminal/options.ts'
@@ -34,7 +34,7 @@ const GOES_ON =
 interface TrialPlan {
   readonly nodes: readonly string[] | undefined
   readonly durationMs: number
-  readonly generation: (client: AdminClient) => Promise<number>
+  readonly generation: (client: AdminCalls) => Promise<number>
 }
 
 interface PushWatch {
@@ -80,7 +80,7 @@ export async function deployOnTrial(options: ReadOptions, plan: TrialPlan): Prom
 
 /** The trial of the code that `aries push` has staged. Resolves with the reason if the code is not accepted. */
 export async function trialOfPush(
-  client: AdminClient,
+  client: AdminCalls,
   plan: TrialPlan,
   { signal, ...watch }: PushWatch,
 ): Promise<string | undefined> {
@@ -128,7 +128,7 @@ export async function cancelTrial(options: FinishOptions): Promise<number> {
 
 /** Waits for the end of another trial first. */
 async function start(
-  client: AdminClient,
+  client: AdminCalls,
   plan: TrialPlan,
   isCancelled: () => boolean,
 ): Promise<TrialInfo> {
@@ -154,7 +154,7 @@ async function start(
 }
 
 async function follow(
-  client: AdminClient,
+  client: AdminCalls,
   id: string,
   isCancelled: () => boolean,
   { say = remark, onAwaitsFronts, onUndoing }: Partial<PushWatch> = {},

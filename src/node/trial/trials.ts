@@ -65,8 +65,10 @@ export class Trials {
     return info
   }
 
-  /** Undefined: the node has started since the trial began, and takes no part in it. */
+  /** Undefined: the node takes no part, because it has started since the trial began, or stops. */
   follow(order: TrialOrder): NodeReport | undefined {
+    // The end of its processes would look like a failure of the new code.
+    if (this.#isStopped) return undefined
     const { id, stage } = order.info
     if (this.#participant?.info.id !== id) {
       if (stage !== 'starting' || id === this.#earlier?.id) return undefined

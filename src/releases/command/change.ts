@@ -46,17 +46,20 @@ interface CodeTrial {
   readonly onUndoing: () => void
 }
 
+interface CodeDeploy {
+  readonly nodes: readonly Reached[]
+  /** Asked when the deploy of a node has failed. True: the node stops, and the other nodes go on. */
+  readonly goesOnWithout: (id: string) => Promise<boolean>
+  readonly trial?: CodeTrial
+}
+
 /** What the command line lends to a change. */
 export interface Tools {
   readonly remark: (text: string) => void
   /** Throws if nobody can be asked. */
   readonly confirm: (question: string) => Promise<boolean>
-  /** Deploys what the nodes have staged, through the admin port `admin`. Resolves with the reason if that has failed. */
-  readonly deploy: (
-    admin: string,
-    nodes: readonly string[],
-    trial?: CodeTrial,
-  ) => Promise<string | undefined>
+  /** Deploys what the nodes have staged. Resolves with the reason if that has failed. */
+  readonly deploy: (plan: CodeDeploy) => Promise<string | undefined>
   readonly nodeAdmin: NodeAdmin
   /** Aborted by Ctrl-C. */
   readonly signal: AbortSignal
@@ -316,7 +319,7 @@ export class Change {
 
   async #tryCode(trialMs: number): Promise<void> {
     const cluster = this.#cluster
-    const { nodeAdmin: admin, signal, deploy } = this.#tools
+    const { nodeAdmin: admin, signal } = this.#tools
     const stage = async (members: readonly Reached[]): Promise<void> => {
       const terms = { ...this.#terms, awaitsFronts: this.#frontTrialMs > 0 }
       const input = { ...this.#push, terms }
@@ -347,8 +350,14 @@ export class Change {
     if (ms === 0 && this.#findings.get(nodes[0]!)!.rollout === 'parallel')
       return switchCode({ cluster, nodes, admin, goesBack, isUrgent: false, signal })
     if (ms > 0) return this.#putOnTrial(nodes, ms)
-    const failure = await deploy(nodes[0]!.address, idsOf(nodes))
+    const failure = await this.#deploy(nodes)
     if (failure !== undefined) refuse(failure)
+  }
+
+  #deploy(nodes: readonly Reached[], trial?: CodeTrial): Promise<string | undefined> {
+    const goesOnWithout = (id: string) =>
+      this.#cluster.goesOnWithout(nodes.find((node) => node.id === id)!)
+    return this.#tools.deploy({ nodes, goesOnWithout, ...(trial && { trial }) })
   }
 
   /** Code that migrates states cannot be taken back after its trial, so the configuration is then tried at the end of that trial. */
@@ -379,20 +388,21 @@ export class Change {
       if (frontTrial) over.abort()
     }
     this.#hasServed = true
-    const failure = await this.#tools
-      .deploy(nodes[0]!.address, idsOf(nodes), { durationMs, signal, onAwaitsFronts, onUndoing })
-      .finally(() => {
-        over.abort()
-        return frontTrial
-      })
+    const trial = { durationMs, signal, onAwaitsFronts, onUndoing }
+    const failure = await this.#deploy(nodes, trial).finally(() => {
+      over.abort()
+      return frontTrial
+    })
     if (frontFailure !== undefined) throw frontFailure
     if (failure !== undefined) refuse(failure)
     this.#tried = nodes
   }
 
   async #unstage(members: readonly Reached[]): Promise<void> {
-    await this.#cluster.each(members, ({ client }) =>
-      client.call('unstage', this.#push, LONG_STEP_MS),
+    await this.#cluster.each(members, (member) =>
+      member.client.call('unstage', this.#push, LONG_STEP_MS).catch(async (error: unknown) => {
+        if (!(await this.#cluster.isStopping(member))) throw error
+      }),
     )
   }
 
@@ -489,10 +499,6 @@ export class Change {
     }
     return why
   }
-}
-
-function idsOf(members: readonly Reached[]): string[] {
-  return members.map(({ id }) => id)
 }
 
 function* inBatches(entries: readonly Entry[]): Generator<Entry[]> {

@@ -139,12 +139,20 @@ export class Cluster {
   async isStopping(member: Reached): Promise<boolean> {
     if (member.state.stopPhase) return true
     const asked = this.members.map(async (each) => {
-      const { stopPhase, members } = await each.client.call('state', {}, HEARTBEAT_MS)
-      if (each === member) return stopPhase !== undefined
-      const known = members.find(({ id }) => id === member.id)
-      return known?.hasLeft === true
+      const { stopPhase, left = [] } = await each.client.call('state', {}, HEARTBEAT_MS)
+      return each === member ? stopPhase !== undefined : left.includes(member.id)
     })
     return (await Promise.all(asked.map((answer) => answer.catch(() => false)))).includes(true)
+  }
+
+  /** Counts a stopping node as away, unless no other node takes part. Resolves with whether it does. */
+  async goesOnWithout(node: Reached): Promise<boolean> {
+    if (!(await this.isStopping(node))) return false
+    const others = this.members.filter((each) => each !== node)
+    if (!others.some(({ role, state }) => role === 'node' && state.hasStore)) return false
+    this.members = others
+    this.away.push(node.id)
+    return true
   }
 
   /** Throws if a machine has brought the releases of another cluster. Only the operator knows which are the right ones. */

@@ -25,26 +25,27 @@ interface FrontTrial {
 
 /** Throws if the front does clearly worse with the configuration. */
 export async function tryOnFront(trial: FrontTrial): Promise<void> {
-  const { cluster, release, durationMs, remark, signal } = trial
-  // A stopping front may end at any moment.
-  const fronts = trial.fronts.filter(({ state }) => !state.stopPhase)
+  const { cluster, fronts, release, durationMs, remark, signal } = trial
   const push = { token: cluster.token, release }
-  const last = new Map<Reached, Reading>()
+  /** They accept no clients any more, so their trial would show nothing. */
   const stopped = new Set<Reached>()
+  const last = new Map<Reached, Reading>()
+  const unlessStopped = (each: Reached) => async (error: unknown) => {
+    if (!(await cluster.isStopping(each))) throw error
+    stopped.add(each)
+  }
   const readOne = async (each: Reached): Promise<Reading> => {
-    if (stopped.has(each)) return last.get(each) ?? NO_READING
-    try {
-      return last.set(each, await each.client.call('traffic', push)).get(each)!
-    } catch (error) {
-      if (!(await cluster.isStopping(each))) throw error
-      stopped.add(each)
-      return readOne(each)
-    }
+    const reading =
+      !stopped.has(each) && (await each.client.call('traffic', push).catch(unlessStopped(each)))
+    if (reading) last.set(each, reading)
+    if (reading && reading.stopPhase === 'finishing') stopped.add(each)
+    return last.get(each) ?? NO_READING
   }
   const read = () => cluster.each(fronts, readOne)
   const tryOnOthers = () =>
     tryOnFront({ ...trial, fronts: fronts.filter((each) => !stopped.has(each)) })
   const first = await read()
+  if (stopped.size > 0) return tryOnOthers()
   await sleep(BEFORE_MS, undefined, { signal })
   const start = await read()
   if (stopped.size > 0) return tryOnOthers()
@@ -59,7 +60,9 @@ export async function tryOnFront(trial: FrontTrial): Promise<void> {
   const front = fronts[chosen]!
   const { latest, routes, targets } = start[chosen]!
   const past = { routes: latest ?? routes, targets }
-  await cluster.each([front], ({ client }) => client.call('stage', push, 90_000))
+  await cluster.each([front], ({ client }) =>
+    client.call('stage', push, 90_000).catch(unlessStopped(front)),
+  )
   const staged = await read()
   remark(
     `${front.id} tries the configuration for ${milliseconds(durationMs)}, before the other fronts get it`,

@@ -79,8 +79,12 @@ export async function switchCode(plan: CodeSwitch): Promise<void> {
       ...(!goesBack && { holdsTasks: true }),
     }),
   )
+  const staying = [...loaded.keys()]
+  // Only the first node tries the code on all stored states.
+  if (!isUrgent && staying.length > 0 && !loaded.has(nodes[0]!))
+    return switchCode({ ...plan, nodes: staying })
   // A node of 0.7.0 holds its workers only if the code has tasks, too.
-  const holding = [...loaded.keys()].filter((node) => loaded.get(node)!.holdsWorkers)
+  const holding = staying.filter((node) => loaded.get(node)!.holdsWorkers)
   signal?.throwIfAborted()
   await plan.onLoaded?.()
   const moved = await step(goesBack ? await switchTasks(holding) : holding, (node) =>

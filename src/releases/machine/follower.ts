@@ -193,6 +193,9 @@ export class Follower {
       id: this.#init.id,
       cluster: serving?.member.config.map.cluster ?? this.#init.loader.machine!.map.map.cluster,
       members: this.#members,
+      left: serving?.view
+        .cluster()
+        .members.flatMap(({ id, state }) => (state === 'left' ? [id] : [])),
       folderId: this.folder.id,
       ledger,
       tokens: this.commands.tokens,
@@ -286,7 +289,8 @@ export class Follower {
       refuse(
         'this member is not a running front, so it cannot report traffic for the trial of a new configuration',
       )
-    return { ...counts, isStaged: this.#stage !== undefined }
+    const { stopPhase } = this.#serving!.member
+    return { ...counts, isStaged: this.#stage !== undefined, stopPhase }
   }
 
   keptFiles(): Promise<string[]> {
@@ -306,7 +310,7 @@ export class Follower {
       .map((member) => {
         const { id, role, state } = member
         const address = adminAddressOf(member)
-        return { id, role, address, isAway: state !== 'alive', hasLeft: state === 'left' }
+        return { id, role, address, isAway: state !== 'alive' }
       })
   }
 

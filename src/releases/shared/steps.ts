@@ -26,14 +26,14 @@ export interface Peer {
   readonly address: string
   /** Gossip says that it is dead or has left. */
   readonly isAway: boolean
-  /** Gossip says that it has stopped in order. */
-  readonly hasLeft?: boolean
 }
 
 export interface MemberState {
   readonly id: string
   readonly cluster: string
   readonly members: readonly Peer[]
+  /** Those that have stopped in order, as gossip says. `members` lacks them if they had joined. */
+  readonly left?: readonly string[] | undefined
   /** The same for members that share a folder of releases. */
   readonly folderId: string
   readonly ledger: Ledger
@@ -104,7 +104,7 @@ export interface Steps {
    */
   stage(input: OfPush & { terms?: Terms }): object
   unstage(input: OfPush): object
-  traffic(input: OfPush): TrafficCounts & { isStaged: boolean }
+  traffic(input: OfPush): TrafficCounts & { isStaged: boolean; stopPhase?: StopPhase | undefined }
   /** The deleted files that a front still serves. A member of 0.8.0 refuses the step. */
   kept(input: object): { files: readonly string[] }
 }

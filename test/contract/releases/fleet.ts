@@ -72,11 +72,12 @@ export class Fleet {
     admin: number,
     env: Record<string, string> = {},
     wrapper: readonly string[] = [],
+    flags: readonly string[] = [],
   ): Promise<void> {
     // After a failed step, the member may still run. It would be forgotten, and keep the test from ending.
     await this.cutPower(id)
     const role = id.startsWith('f') ? 'front' : 'node'
-    const [command, ...args] = [...wrapper, process.execPath, MAIN, role, '--id', id]
+    const [command, ...args] = [...wrapper, process.execPath, MAIN, role, '--id', id, ...flags]
     const child = spawn(command!, args, {
       cwd: join(this.root, machine, 'etc'),
       env: cleanEnv({ ARIES_CLUSTER_KEY: KEY, ARIES_WARM_UP: 'off', ...env }),
