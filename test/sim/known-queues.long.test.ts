@@ -3,7 +3,7 @@ import t from 'tap'
 import { distributionsOf } from '../simulator/overload/cases.ts'
 import { Draw, isAccepted } from '../simulator/overload/draw.ts'
 import type { Flow } from '../simulator/overload/run.ts'
-import { oneOf } from '../simulator/overload/sites.ts'
+import { anyone, oneOf } from '../simulator/overload/sites.ts'
 
 t.setTimeout(600_000)
 
@@ -57,5 +57,24 @@ t.test('a burst does not cost a steady big customer the slot that it needs', asy
       ])
       t.equal(all.filter((one) => !isAccepted(one)).length, 0, `${sees}, ${serviceMs} ms`)
     }
+  }
+})
+
+t.test('the batches of a big customer are not refused beside an idle slot', async (t) => {
+  for (const sees of ['reports', 'capacity'] as const) {
+    let refused = 0
+    for (let seed = 1; seed <= 30; seed++) {
+      const d = new Draw(seed, sees)
+      d.use(d.oneOf(2, 3, 4), d.oneOf(600, 800))
+      d.fronts = 1
+      // The batches need 130 % of the slots for half of the time, and the pages 5 %.
+      const batches = Array.from({ length: 8 }, (_, i) =>
+        d.flow(1.3, 8_000 * i, 8_000 * i + 4_000, { client: () => 'big' }),
+      )
+      const page = { workMs: () => 50, path: () => '/page', client: anyone }
+      const all = d.run([...batches, d.flow(d.meanMs / 1_000, 0, 64_000, page)])
+      refused += all.filter((one) => !isAccepted(one) && one.hasIdleSlot).length
+    }
+    t.equal(refused, 0, sees)
   }
 })

@@ -106,7 +106,7 @@ export class KnownQueue {
 
   /** Whether a request that comes now may pass. */
   admits(entry: GateEntry, nowMs: number): boolean {
-    this.#offered.add(entry.kind.baseMs, this.#periodMs, nowMs)
+    this.#offered.add(entry.kind.baseMs, this.#slots, this.#periodMs, nowMs)
     if (entry.clientClass < HEAVY) this.#ordinaryMs = nowMs
     if (this.held.size === 0 && this.#hasDrained(nowMs)) this.#limit = Number.POSITIVE_INFINITY
     return !this.held.hasAny(rankOf(entry)) && this.#hasRoom(entry, nowMs)

@@ -71,6 +71,8 @@ export interface Outcome {
   readonly atMs: number
   readonly end: 'answered' | 'refused' | 'left'
   readonly ms: number
+  /** Whether a server had a free slot at its end. */
+  readonly hasIdleSlot: boolean
   /** Whether it completes a visit. */
   readonly isLast: boolean
 }
@@ -159,7 +161,8 @@ export function run(scene: Scene, seed: number, hasTarget = true): Outcome[] {
       if (entry && end === 'answered')
         gate.answered(entry, clock.nowMs() - sentMs! - (queuedMs ?? 0), queuedMs)
       if (entry && end === 'left') gate.leave(entry, true)
-      done({ flow, atMs, end, ms: clock.nowMs() - atMs, isLast: false })
+      const hasIdleSlot = servers.some((server) => server.requests < server.slots)
+      done({ flow, atMs, end, ms: clock.nowMs() - atMs, hasIdleSlot, isLast: false })
     }
     const send = (): void => {
       assert.ok(sentMs === undefined && !isOver, 'a request was sent twice, or after its end')
