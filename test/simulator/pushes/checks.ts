@@ -4,7 +4,7 @@
  * - P1: at rest, all members have one ledger, and serve its accepted release with its code.
  * - P2: at rest, each node has code that reads the state of every worker.
  * - P3: a further push succeeds.
- * - P4: a command that names an outcome is right.
+ * - P4: a command that names an outcome is right, unless the store has lost an acceptance that only a dead node knew.
  * - P5: routes and code that fail their trial are not accepted.
  * - P6: without faults, no page is newer than a task, and no task is newer than a worker.
  * - P7: no process loses the folder of its release.
@@ -55,12 +55,18 @@ export function checkLedgers(world: PushWorld<Machine>): void {
 }
 
 /** P4. Each release is pushed once. */
-export function checkOutcome(world: PushWorld<Machine>, command: Command, ledger: Ledger): void {
+export function checkOutcome(
+  world: PushWorld<Machine>,
+  command: Command,
+  ledger: Ledger,
+  hasLostStore: boolean,
+): void {
   const { violate, migrators } = world
   const { order, result } = command
   const told = /^release \w+ is (accepted|refused|undone|stopped)/.exec(result?.text ?? '')?.[1]
   if (order.release === undefined || told === undefined) return
-  if (wasAccepted(ledger, order.release) !== (told === 'accepted'))
+  const isAccepted = wasAccepted(ledger, order.release)
+  if (told === 'accepted' ? !isAccepted : isAccepted && !hasLostStore)
     violate(`P4 the push of ${Number(order.release)} has said "${told}", unlike the ledger`)
   if (migrators.has(order.release) && (told === 'refused' || told === 'undone'))
     violate(`P4 the push of ${Number(order.release)} has said "${told}", but has migrated states`)

@@ -198,7 +198,12 @@ export class PushRun {
     const { struck } = this.#faults
     checkLedgers(world)
     for (const command of this.#commands) {
-      checkOutcome(world, command, ledger)
+      checkOutcome(
+        world,
+        command,
+        ledger,
+        struck.has('restored store') || struck.has('lost ledger'),
+      )
       // A front that has missed a release, or has just started, has another past to compare with.
       if ([...struck].every((fault) => SPARE_FRONTS.has(fault))) checkTrial(world, command, ledger)
     }
