@@ -29,7 +29,7 @@ import type { LiveHeap } from './control/live-heap.ts'
 import { HeapUse, type MemoryReclaimer, type Shortage } from './control/memory.ts'
 import { Forwarder } from './forwarder.ts'
 import { HostServer } from './host-server.ts'
-import { type MoveOrder, Moves } from './moves/moves.ts'
+import { type BusyQuery, type MoveOrder, Moves } from './moves/moves.ts'
 import { StandbyFeeds } from './moves/standby-feeds.ts'
 import { Standbys } from './moves/standbys.ts'
 import { NewWorkers } from './new-workers.ts'
@@ -404,8 +404,7 @@ export class Host {
     /** Stops the worker after its running turn, and forgets it when that is committed. */
     close: ({ id }: { id: WorkerId }) => this.#close(id),
     move: (order: MoveOrder) => this.#moves.move(order),
-    'busy-workers': ({ commandAgeMs }: { commandAgeMs: number }) =>
-      this.#moves.busyWorkers(commandAgeMs),
+    'busy-workers': (query: BusyQuery) => this.#moves.busyWorkers(query),
     /** Whether a turn runs whose request arrived at least so long ago. */
     'has-turn': ({ ageMsMin }: { ageMsMin: number }) => {
       const beforeMs = this.#deps.clock.nowMs() - ageMsMin

@@ -1,7 +1,8 @@
 /** The deploys of a push or rollback, through the admin API of the nodes. */
 import type { AdminCalls } from '../admin/client.ts'
-import { watchResponses } from '../admin/running-work.ts'
+import { waitText, watchResponses } from '../admin/running-work.ts'
 import type { releasesCode } from '../members/releases.ts'
+import { withProgress } from '../terminal/progress.ts'
 import { anyNode } from './any-node.ts'
 import { deployOn, nextGeneration, reportText, rollOut } from './deploy.ts'
 import { trialOfPush } from './trial.ts'
@@ -51,8 +52,11 @@ export function deployTools(
     },
     deploy: ({ id, address }, order) => {
       const client = clientAt(address)
-      if (order.isUrgent) return client.call('deploy', { id, ...order })
-      return endingWaits(client, () => deployOn(client, { id, ...order }))
+      if (!order.isUrgent) return endingWaits(client, () => deployOn(client, { id, ...order }))
+      return withProgress(
+        async () => waitText((await client.call('status')).find((status) => status.id === id)),
+        () => client.call('deploy', { id, ...order }),
+      )
     },
     deployTasks: ({ id, address }) => clientAt(address).call('deploytasks', { id }),
     force: async ({ id, address }) => {

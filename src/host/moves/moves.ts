@@ -16,7 +16,7 @@ import type { Reserve, ServedToHost } from '../control/control-loop.ts'
 import type { HostSessions } from '../sessions/sessions.ts'
 import type { ClassLoader } from '../worker/class-loader.ts'
 import type { OpenWorker } from '../worker/open-worker.ts'
-import { endsSoon, isBusy } from '../worker/running-work.ts'
+import { endsSoon, hasRequestFrom, isBusy } from '../worker/running-work.ts'
 import type { Mail } from '../worker/turns/mailbox.ts'
 import type { WorkerTable } from '../worker/worker-table.ts'
 import { HostConnection, MoveLinks, NO_HANDLERS } from './host-link.ts'
@@ -63,6 +63,12 @@ export interface MoveOrder {
   readonly isForOverload?: boolean | undefined
 }
 
+export interface BusyQuery {
+  readonly commandAgeMs: number
+  /** Only requests count whose responses have not begun. */
+  readonly onlyRequests: boolean
+}
+
 export class Moves {
   readonly #deps: MovesDeps
   readonly #setup: HostSetup
@@ -94,16 +100,15 @@ export class Moves {
   }
 
   /** The names of the workers that a patient move would leave here. */
-  busyWorkers(commandAgeMs: number): string[] {
+  busyWorkers({ commandAgeMs, onlyRequests }: BusyQuery): string[] {
     const nowMs = this.#deps.clock.nowMs()
     const busy: string[] = []
     const commandMs = nowMs - commandAgeMs
     for (const worker of this.#deps.table.awake.values()) {
-      if (
-        isBusy(worker, commandMs, nowMs) ||
-        this.#deps.applications.hasRequests(worker, commandMs)
-      )
-        busy.push(worker.name)
+      const stays = onlyRequests
+        ? hasRequestFrom(worker, commandMs)
+        : isBusy(worker, commandMs, nowMs) || this.#deps.applications.hasRequests(worker, commandMs)
+      if (stays) busy.push(worker.name)
     }
     return busy
   }

@@ -3,7 +3,6 @@ import { type Clock, sleep } from '../../base/world.ts'
 import type { WorkerInfo } from '../../wire/rpc.ts'
 import type { OpenWorker } from './open-worker.ts'
 import { LONG_EVENT_MS } from './turns/long-events.ts'
-import type { Turn } from './turns/turn.ts'
 
 /** A move that may be put off keeps clients waiting for at most this long. With less, a busy worker would never move. */
 export const PAUSE_MS_MAX = 700
@@ -18,10 +17,14 @@ export function isBusy(worker: OpenWorker, commandMs: number, nowMs: number): bo
   // The old copy finishes its responses. With `stop-first`, all other clients would wait for that.
   if (worker.isApplication)
     return worker.stopsFirst && worker.streams.hasResponse(nowMs - LONG_EVENT_MS)
-  const isEarlyRequest = ({ mail }: Turn): boolean =>
-    (mail.kind === 'request' || mail.kind === 'call') && mail.arrivedMs <= commandMs
-  return (
-    worker.streams.hasResponse(commandMs) || (!isPolled && worker.running.all.some(isEarlyRequest))
+  return worker.streams.hasResponse(commandMs) || (!isPolled && hasRequestFrom(worker, commandMs))
+}
+
+/** Whether a request that arrived before that time has no response yet. */
+export function hasRequestFrom({ running }: OpenWorker, beforeMs: number): boolean {
+  return running.all.some(
+    ({ mail: { kind, arrivedMs } }) =>
+      (kind === 'request' || kind === 'call') && arrivedMs <= beforeMs,
   )
 }
 

@@ -41,6 +41,8 @@ interface DeployMovesInit {
   readonly isHurried: (host: HostProcess) => boolean
   /** Whether moves may wait for running work. */
   readonly mayWait: () => boolean
+  /** Whether the operator has given up the running turns. */
+  readonly isForced: () => boolean
   /** Whether other workers may get the new code before each class has started with it. A migration has no way back. */
   readonly mayDeferTests: () => boolean
 }
@@ -201,6 +203,20 @@ export class DeployMoves {
     )
   }
 
+  /** On the way back, a move waits only for turns. The requests of an application are no such turns, but `stop-first` would cut them. */
+  async #untilFree(
+    { id, host }: OpenEntry,
+    stop: Stop,
+    wait: MoveWait | undefined,
+    stepAside: StepAside | undefined,
+  ): Promise<void> {
+    const { hosts, waits } = this.#deps
+    await wait?.untilFree(id, stepAside)
+    if (this.#init.mayWait() || !hosts.stopsFirst(host)) return
+    const isWanted = (): boolean => !this.#init.isForced() && stop.why === undefined
+    await waits.begin(isWanted, { worker: id, onlyRequests: true })?.untilFree(id, stepAside)
+  }
+
   /** All workers of the class send responses. The first whose responses have ended is the canary. */
   async #tryFirstFree(
     canaries: readonly Canary[],
@@ -264,7 +280,7 @@ export class DeployMoves {
       const name = formatWorkerId(id)
       busy.add(name)
       await this.#untilTested(worker, stop, stepAside)
-      await wait?.untilFree(id, stepAside)
+      await this.#untilFree(worker, stop, wait, stepAside)
       while (this.#lacksPlace(worker)) await stepAside(sleep(clock, RECOUNT_MS))
       if (stop.why !== undefined) return
       const stays = await this.#move(worker, host, async () => {
@@ -296,7 +312,7 @@ export class DeployMoves {
       async (worker, stepAside) => {
         const { id } = worker
         if (!isUrgent) await this.#untilTested(worker, stop, stepAside)
-        await wait?.untilFree(id, stepAside)
+        await this.#untilFree(worker, stop, wait, stepAside)
         while (this.#lacksPlace(worker)) await stepAside(sleep(this.#deps.world.clock, RECOUNT_MS))
         if (isOver()) return
         const why = await this.#move(worker, host, async () => {
@@ -357,7 +373,7 @@ export class DeployMoves {
       !isDeferred && this.#deps.hosts.current?.generation === host.generation
     // The oldest workers first: their states have the longest history.
     for (const worker of workers) {
-      await wait?.untilFree(worker.id, stepAside)
+      await this.#untilFree(worker, stop, wait, stepAside)
       if (stop.why !== undefined || isOverdue()) return
       // Its old process has crashed, and it has opened with the new code.
       if (worker.host.generation === host.generation) continue

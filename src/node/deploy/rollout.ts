@@ -89,6 +89,7 @@ export class Rollout {
     this.moves = new DeployMoves(deps, {
       concurrency: () => init.config().move.concurrency,
       mayWait: () => !this.isUrgent && this.#direction !== 'back',
+      isForced: () => this.isForced,
       mayDeferTests: () => this.oneWay.length === 0,
       isHurried: (host) => this.isUrgent && this.#isLeft(host) && !deps.hasStoreTrouble(),
     })

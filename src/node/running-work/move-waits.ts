@@ -42,11 +42,12 @@ export class MoveWaits {
   }
 
   /** A command begins now. Undefined: moves do not wait. `isWanted`: false ends the wait. */
-  begin(isWanted: () => boolean, { worker, spentMs = 0 }: WaitTerms = {}): MoveWait | undefined {
+  begin(isWanted: () => boolean, terms: WaitTerms = {}): MoveWait | undefined {
+    const { worker, spentMs = 0, onlyRequests = false } = terms
     const { finishTime, clock } = this.#deps
     if (finishTime.endOf(clock.nowMs(), worker && formatWorkerId(worker)) === undefined)
       return undefined
-    return new MoveWait(this.#deps, { spentMs, isWanted, waiting: this.#waiting })
+    return new MoveWait(this.#deps, { spentMs, onlyRequests, isWanted, waiting: this.#waiting })
   }
 }
 
@@ -55,6 +56,8 @@ interface WaitTerms {
   readonly worker?: WorkerId
   /** The part of `finishTimeoutMs` that earlier stages of the command have waited. */
   readonly spentMs?: number
+  /** See `BusyQuery`. */
+  readonly onlyRequests?: boolean
 }
 
 interface WaitingMove {
@@ -64,6 +67,7 @@ interface WaitingMove {
 
 interface MoveWaitInit {
   readonly spentMs: number
+  readonly onlyRequests: boolean
   readonly isWanted: () => boolean
   readonly waiting: Set<WaitingMove>
 }
@@ -156,7 +160,7 @@ export class MoveWait {
     const last = this.#answers.get(host)
     if (last && clock.nowMs() - (last.atMs ?? clock.nowMs()) < ROUND_MS) return last.busy
     const asked = host
-      .call('busy-workers', { commandAgeMs: this.ageMs })
+      .call('busy-workers', { commandAgeMs: this.ageMs, onlyRequests: this.#init.onlyRequests })
       // Its workers have ended with it.
       .catch(() => [])
       .then((names) => {
