@@ -35,6 +35,8 @@ export class Node {
   /** That of the member, with the classes that once had schedules. */
   #config: Config
   #isDrainedForRestart = false
+  /** When a planned stop began. */
+  #stopMs: number | undefined
 
   constructor(deps: NodeDeps, init: NodeInit) {
     this.#deps = deps
@@ -129,7 +131,10 @@ export class Node {
       parts.children.withdraw()
       await sleep(this.#deps.world.clock, WITHDRAW_MS)
     } else await parts.gossip.leave()
+    let isStopping = true
+    if (this.#stopMs !== undefined) void parts.runningWork.hurryStop(this.#stopMs, () => isStopping)
     await Promise.all([parts.children.stop(planned), parts.jobs.stop()])
+    isStopping = false
     await Promise.all([parts.lease.stop(), planned && parts.gossip.leave()])
     await this.#rpc.stop()
     await parts.peers.close()
@@ -205,6 +210,7 @@ export class Node {
   async prepareStop(): Promise<void> {
     const { open, waits, runningWork } = this.#parts
     const commandMs = this.#deps.world.clock.nowMs()
+    this.#stopMs = commandMs
     if (!this.isAlone) {
       const moving = this.#moveOff().then(() => true)
       for (let spentMs = 0; spentMs < STOP_DRAIN_MS; spentMs += waits.isWaiting ? 0 : STOP_CHECK_MS)

@@ -1,4 +1,5 @@
 import t from 'tap'
+import { FinishTime } from '../../src/base/finish-time.ts'
 import { OldProcesses } from '../../src/node/running-work/old-processes.ts'
 
 /** A node whose old pools have these sizes, from the oldest generation on. */
@@ -16,11 +17,12 @@ function nodeWith(sizes: readonly number[], finishTimeoutMs: number | undefined)
       },
     })),
   }
+  const clock = { nowMs: () => node.nowMs }
   const old = new OldProcesses({
     hosts: { all: [] },
     pools,
-    clock: { nowMs: () => node.nowMs },
-    finishTime: { settingMs: finishTimeoutMs },
+    clock,
+    finishTime: new FinishTime(clock, () => finishTimeoutMs),
     isMemoryShort: () => node.isMemoryShort,
   } as never)
   const runUntil = (ms: number): number[] => {

@@ -13,7 +13,7 @@ export const GRACE_MS = 30_000
 /** Whatever the deadline, a process that is asked to finish has this long for its short requests. */
 const LAST_MS = 1_000
 /** After a deadline, an application has at most this long to save and exit. */
-const SAVE_MS_MAX = 5_000
+export const SAVE_MS_MAX = 5_000
 /** Each has a pool and hosts, with their connections to the store. With fewer, a deploy a minute would cut responses. */
 const GENERATIONS_MAX = 8
 /** The memory of an ended process is free by then, so that no second process is ended for the same shortage. */
@@ -62,7 +62,10 @@ export class OldProcesses {
   round(): void {
     const old = this.#old
     for (const process of old) this.#endIfOverdue(process)
-    if (this.#deps.finishTime.settingMs !== undefined) this.#bound(old)
+    const { finishTime, clock } = this.#deps
+    const mayFinish = ({ retiredMs = clock.nowMs() }: Process): boolean =>
+      finishTime.endOf(retiredMs) !== undefined
+    this.#bound(old.filter(mayFinish))
   }
 
   get #old(): Process[] {
@@ -117,7 +120,7 @@ export class OldProcesses {
       if (!this.#retiredMs.has(process)) this.#retiredMs.set(process, nowMs)
     // Hosts end the event streams of their workers by themselves.
     for (const pool of pools.all)
-      if (pool.retiring) void pool.responses({ ageMsMin: 0, endsEventStreams: true })
+      if (old.includes(pool)) void pool.responses({ ageMsMin: 0, endsEventStreams: true })
     // No process gets less time than it would without the setting.
     const endable = old.filter((process) => nowMs - this.#retiredMs.get(process)! >= GRACE_MS)
     if (endable.length === 0 || nowMs < this.#nextEndMs) return

@@ -9,6 +9,7 @@ import type { Hosts } from '../processes/hosts.ts'
 import type { PoolProcess } from '../processes/pool-process.ts'
 import type { Pools } from '../processes/pools.ts'
 import type { MoveWaits } from './move-waits.ts'
+import { SAVE_MS_MAX } from './old-processes.ts'
 
 const ROUND_MS = 200
 /** A process that has not cut its responses in this time is blocked. With less, a drain would miss the cuts of a busy process. */
@@ -91,12 +92,13 @@ export class RunningWork {
     let isBlocked = false
     if (finishTime.endOf(commandMs) === undefined) return { isBlocked }
     const beganMs = clock.nowMs()
+    const haveTurnsEnded = this.#watchTurns()
     while (isWanted()) {
       const deadlineMs = finishTime.deadlineOf(commandMs)
       const { settingMs = 0 } = finishTime
       const untilMs = Math.max(beganMs, deadlineMs ?? beganMs + settingMs)
       const isOver = clock.nowMs() >= untilMs + LAST_MS
-      const cuts = isOver && !(await this.#hasTurn(clock.nowMs() - beganMs))
+      const cuts = isOver && (await haveTurnsEnded())
       const ageMs = clock.nowMs() - beganMs
       const query = { ageMsMin: isEmpty ? 0 : ageMs, endsEventStreams: isEmpty }
       // A process that does not answer may be working on a response.
@@ -118,7 +120,35 @@ export class RunningWork {
     return { isBlocked }
   }
 
-  /** A turn has its own time limit. If its response were cut, the client would not learn what the turn has changed. */
+  /** Applies a deadline to the processes of a node that stops, while `isStopping` holds. Their own limits apply, too. */
+  async hurryStop(commandMs: number, isStopping: () => boolean): Promise<void> {
+    const { hosts, clock, finishTime } = this.#deps
+    const haveTurnsEnded = this.#watchTurns()
+    const isOver = (): boolean =>
+      clock.nowMs() >= (finishTime.deadlineOf(commandMs) ?? Number.POSITIVE_INFINITY)
+    const leastMs = clock.nowMs() + LAST_MS
+    while (clock.nowMs() < leastMs || !isOver() || !(await haveTurnsEnded())) {
+      await sleep(clock, ROUND_MS)
+      if (!isStopping()) return
+    }
+    for (const host of hosts.all) if (hosts.applicationOf(host)) host.killAfter(SAVE_MS_MAX)
+    await this.#cut({ ageMsMin: 0 }, 'their node stops, and --finish-timeout is over')
+  }
+
+  /**
+   * Returns whether the turns of the requests so far have ended, and have had time to commit and respond. A turn has its own
+   * time limit. If its response were cut, the client would not learn what the turn has changed.
+   */
+  #watchTurns(): () => Promise<boolean> {
+    const { clock } = this.#deps
+    const beganMs = clock.nowMs()
+    let endMs = beganMs
+    return async () => {
+      if (await this.#hasTurn(clock.nowMs() - beganMs)) endMs = clock.nowMs() + LAST_MS
+      return clock.nowMs() >= endMs
+    }
+  }
+
   async #hasTurn(ageMsMin: number): Promise<boolean> {
     const { hosts, clock } = this.#deps
     const late = sleep(clock, LAST_MS).then(() => false)

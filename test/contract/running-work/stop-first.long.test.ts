@@ -59,7 +59,9 @@ export default workerFromNode(() => {
 }
 
 async function beginPayment(name: string): Promise<{ answer: Promise<string> }> {
-  const answer = get(web, `/pay/${name}`).catch(() => 'cut')
+  const answer = fetch(`http://127.0.0.1:${web}/pay/${name}`, { method: 'POST' })
+    .then((response) => response.text())
+    .catch(() => 'cut')
   await has(`${name}.begun`)
   return { answer }
 }
