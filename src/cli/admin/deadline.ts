@@ -3,7 +3,7 @@ import { randomUUID } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { ClusterInfo, ClusterMember } from '../../admin/api.ts'
 import { adminAddressOf, harmless } from '../../admin/text.ts'
-import { toAriesError } from '../../base/errors.ts'
+import { type AriesError, toAriesError } from '../../base/errors.ts'
 import { ORDER_LEASE_MS } from '../../base/finish-time.ts'
 import type { FinishOptions } from '../terminal/options.ts'
 import { remark } from '../terminal/output.ts'
@@ -36,8 +36,16 @@ export async function withDeadline<T>(
   const asked = new AdminClient(admin, keys)
   const fronts = new Map<string, AdminClient>()
   let repeating: NodeJS.Timeout | undefined
+  const warn = (who: string, why: string): void => {
+    if (!json) remark(harmless(`warning: --finish-timeout has not reached ${who}: ${why}`))
+  }
   try {
-    const cluster = await asked.call('cluster')
+    // A member that waits for a release lists no members, and a push is the way out.
+    const cluster = await asked.call('cluster').catch((error: AriesError) => {
+      if (error.code !== 'ARIES_E_NO_TARGET') throw error
+      warn('any member', `the member at ${admin} waits for its first release`)
+    })
+    if (!cluster) return await work()
     const members = cluster.members.filter((member) => isAddressed(member, cluster))
     for (const member of members)
       if (member.role === 'front')
@@ -57,8 +65,7 @@ export async function withDeadline<T>(
     }
     const failures = await Promise.all(members.map((member) => tell(member)))
     for (const [i, { id, state }] of members.entries())
-      if (failures[i] !== undefined && state === 'alive' && !json)
-        remark(harmless(`warning: --finish-timeout has not reached ${id}: ${failures[i]}`))
+      if (failures[i] !== undefined && state === 'alive') warn(id, failures[i])
     repeating = setInterval(() => {
       for (const member of members) void tell(member)
     }, REPEAT_MS)

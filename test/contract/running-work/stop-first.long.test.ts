@@ -80,7 +80,8 @@ fleet.write({
 write('good')
 fleet.setUp('a', { 'cluster.yaml': CLUSTER })
 await Promise.all(['f1', 'n1'].map((id, i) => fleet.start('a', id, ports[i]!)))
-await fleet.push()
+// Members that wait for their first release take no deadline.
+await fleet.push('--finish-timeout', '0')
 await serves('good')
 
 await t.test('a rollback waits for a slow request, but not for a stream', async (t) => {
