@@ -10,7 +10,11 @@ import { until } from '../helpers/until.ts'
 const workers = { get: () => undefined, isBusy: (name: string) => name === 'order/busy' }
 const hostOf = (generation: number) => ({ generation, port: 1, workers }) as unknown as HostProcess
 const [OLD, NEW] = [hostOf(1), hostOf(2)]
-const hosts = { siblings: (host: HostProcess) => [host], successor: () => NEW }
+const hosts = {
+  stopsFirst: () => false,
+  siblings: (host: HostProcess) => [host],
+  successor: () => NEW,
+}
 
 /** The keys of the workers in the order of their moves. */
 async function orderOf(run: (moves: DeployMoves) => Promise<unknown>): Promise<string[]> {
@@ -26,6 +30,7 @@ async function orderOf(run: (moves: DeployMoves) => Promise<unknown>): Promise<s
     concurrency: () => 1,
     isHurried: () => false,
     mayWait: () => false,
+    isForced: () => false,
     mayDeferTests: () => true,
   }
   await run(new DeployMoves({ open, mover, hosts, world: realWorld } as never, init))
@@ -60,6 +65,7 @@ async function mostMovesOf(hangsFrom: number): Promise<number> {
     concurrency: () => 8,
     isHurried: () => true,
     mayWait: () => false,
+    isForced: () => false,
     mayDeferTests: () => true,
   }
   await new DeployMoves({ open, mover, hosts, world } as never, init).all(NEW, new Stop())
@@ -89,6 +95,7 @@ t.test('a rollback goes on when turns begin to hang in all its places for moves'
     concurrency: () => 1,
     isHurried: () => true,
     mayWait: () => false,
+    isForced: () => false,
     mayDeferTests: () => true,
   }
   const moves = new DeployMoves({ open, mover, hosts, world: realWorld } as never, init)
@@ -117,6 +124,7 @@ t.test('slow turns never take all places for moves on the way back', async (t) =
     concurrency: () => 8,
     isHurried: () => true,
     mayWait: () => false,
+    isForced: () => false,
     mayDeferTests: () => true,
   }
   const moves = new DeployMoves({ open, mover, hosts, world: realWorld } as never, init)

@@ -178,6 +178,10 @@ export class DeployMoves {
     )
   }
 
+  get hasDeferredTests(): boolean {
+    return this.#deferred.size > 0
+  }
+
   /** Resolves when the deferred tests have ended, with the number of workers that they have moved. */
   async afterTests(): Promise<number> {
     const results = await Promise.all(this.#deferred.values())

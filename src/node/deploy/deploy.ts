@@ -257,7 +257,9 @@ export class Deploy {
       if (stop.why === undefined) {
         await rollout.afterCanaries()
         await rollout.beforeAllWorkers()
-        hosts.promote(host)
+        // Workers open with the old code until each class has started with the new code.
+        if (!moves.hasDeferredTests) hosts.promote(host)
+        else void moves.afterTests().then(() => stop.why ?? hosts.promote(host))
         await this.#deps.releases.finish()
         moved = await moves.all(host, stop, wait)
       }

@@ -52,12 +52,14 @@ t.test('with a setting that no test outlasts', async (t) => {
     for (const id of cluster.nodeIds) {
       await until(`${id} knows that ${node} is back`, async () => {
         const response = await fetch(`${cluster.adminUrl(id)}/api/cluster`)
-        return !(await response.text()).includes('"draining":true')
+        return !/"(draining|cordoned)":true/.test(await response.text())
       })
     }
   }
   const solo = await workerOn(app, 'solo', 'n1')
   const others = [await workerOn(app, 'chat', 'n1'), await workerOn(app, 'chat', 'n2')]
+  // Without a worker besides the canary, no test would be put off.
+  others.push(await workerOn(app, 'chat', 'n1'))
 
   await t.test('no worker waits for the response of another class or node', async (t) => {
     const answer = await download(solo, 'alone')
@@ -68,21 +70,27 @@ t.test('with a setting that no test outlasts', async (t) => {
     t.equal((await solo.info()).generation, 1)
     app.open('alone')
     t.equal(await answer.ended, 'first,last')
-    t.match(await deploy.ended, { code: 0, stdout: /n1 runs the new code.*2 workers.*\nn2 runs/ })
+    t.match(await deploy.ended, { code: 0, stdout: /n1 runs the new code.*3 workers.*\nn2 runs/ })
     await solo.shows('generation', 2)
+    await (await workerOn(app, 'room', 'n1')).shows('generation', 2)
   })
 
   await t.test('a class that is tested late still stops the deploy', async (t) => {
+    await cluster.post('/api/nodes/n2/cordon')
     const answer = await download(solo, 'broken')
     await solo.shows('staysFor', 'response')
     app.write('solo', Broken)
     const deploy = aries('deploy', '--node', 'n1')
-    await others[0]!.shows('generation', 3)
+    for (const chat of [others[0]!, others[2]!]) await chat.shows('generation', 3)
+    const newcomer = app.worker('solo')
+    t.equal(await newcomer.add(), 1, 'a new worker gets no untested code')
+    await undrain('n2')
     app.open('broken')
     t.equal(await answer.ended, 'first,last')
     t.match(await deploy.ended, { code: 1, stdout: /no worker of class solo starts/ })
     t.equal(await solo.add(), 2)
     app.write('solo', Scripted)
+    await newcomer.move('n2')
   })
 
   await t.test('nor does a worker wait for such a response in a trial', async (t) => {
