@@ -265,6 +265,8 @@ export class Deploy {
       }
       moved += (await tried) + (await moves.afterTests())
       if (stop.why === undefined) await sleep(world.clock, PROBATION_MS)
+      // A worker may have been opening with the old code, and the new tasks may need its new methods.
+      if (stop.why === undefined) moved += await moves.all(host, stop, wait)
       if (next.some(({ port }) => port === 0)) stop.because('the new host process has ended')
     } catch (error) {
       const { message, code } = toAriesError(error)

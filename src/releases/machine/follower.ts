@@ -75,6 +75,7 @@ export class Follower {
   #settledRank = -1
   /** The rank of the ledger whose cluster file could not be fetched, and is not needed. */
   #spareMapRank = -1
+  #migrationsAskedMs = Number.NEGATIVE_INFINITY
   #trouble: { readonly why: string; readonly rank: number; readonly atMs: number } | undefined
   readonly #stopping = new AbortController()
 
@@ -503,6 +504,17 @@ export class Follower {
     if (this.#ledAttempt) return
     if (this.folder.hasDraft) await this.folder.discardDraft()
     await this.folder.deleteUnused(this.#record)
+    await this.#fetchMigrations()
+  }
+
+  /** Otherwise the code that migrated workers need would be lost when the machines are replaced one after another. */
+  async #fetchMigrations(): Promise<void> {
+    const missing = this.migrations.releases.filter(({ release }) => !this.folder.has(release))
+    if (missing.length === 0 || performance.now() - this.#migrationsAskedMs < RETRY_MS) return
+    this.#migrationsAskedMs = performance.now()
+    // A node that needs such a release reports why it cannot be had.
+    for (const { release } of missing)
+      await fetchRelease(this.#fetching(release)).catch(() => undefined)
   }
 
   /** Tells all members of the machine which releases they must not delete. */

@@ -6,11 +6,12 @@
  * - P3: a further push succeeds.
  * - P4: a command that names an outcome is right, unless the store has lost an acceptance that only a dead node knew.
  * - P5: routes and code that fail their trial are not accepted.
- * - P6: without faults, no page is newer than a task, and no task is newer than a worker.
+ * - P6: without faults, no page is newer than a task, and no task is newer than a worker, unless no worker can get that code.
  * - P7: no process loses the folder of its release.
  */
 import { isDeepStrictEqual } from 'node:util'
 import { type Ledger, outcomeWithoutCommand } from '../../../src/releases/shared/ledger.ts'
+import type { Release } from './catalog.ts'
 import type { Command } from './commands.ts'
 import type { Machine } from './machine.ts'
 import type { Member } from './member.ts'
@@ -22,7 +23,10 @@ export function membersOf({ machines }: PushWorld<Machine>): Member[] {
 
 /** Code that no worker can get may be accepted while no worker is open. A node that has workers then keeps its own code, and says so. */
 export function hasRunnableCode(world: PushWorld<Machine>): boolean {
-  const { fault } = world.catalog.get(membersOf(world)[0]!.follower.ledger.accepted)
+  return canRun(world.catalog.get(membersOf(world)[0]!.follower.ledger.accepted))
+}
+
+function canRun({ fault }: Release): boolean {
   return fault !== 'start' && fault !== 'migrate'
 }
 
@@ -37,6 +41,8 @@ export function whyNotAtRest(world: PushWorld<Machine>): string | undefined {
   for (const { id, follower, config, node } of members) {
     if (follower.ledger.version !== ledger.version) return `${id} has an older or newer ledger`
     if (config!.release !== ledger.accepted) return `${id} serves ${Number(config!.release)}`
+    const lacking = ledger.migrations?.find(({ release }) => !follower.folder.has(release))
+    if (lacking) return `${id} lacks the migration of ${Number(lacking.release)}`
     if (node && !isRunnable) continue
     if (follower.note !== undefined) return `${id} says: ${follower.note}`
     if (!node) continue
@@ -95,12 +101,15 @@ export function checkOrder(world: PushWorld<Machine>): void {
   const pages = members
     .filter(({ node }) => !node)
     .map(({ config }) => world.catalog.get(config!.release))
+    .filter(canRun)
     // Its pool crashes under the new pages.
     .flatMap(({ code, fault }) => (fault === 'late' ? [] : code))
-  const tasks = nodes.flatMap(({ servingPools }) => servingPools.map(({ release }) => release.code))
+  const pools = nodes.flatMap(({ servingPools }) => servingPools.map(({ release }) => release))
+  const tasks = pools.map(({ code }) => code)
+  const runnableTasks = pools.filter(canRun).map(({ code }) => code)
   const workers = nodes.flatMap((node) => [...node.workers.all()].map(({ host }) => host.release))
   if (Math.max(...pages) > Math.min(...tasks)) world.violate('P6 a page is newer than a task')
-  if (Math.max(...tasks) > Math.min(...workers.map(({ code }) => code)))
+  if (Math.max(...runnableTasks) > Math.min(...workers.map(({ code }) => code)))
     world.violate('P6 a task is newer than a worker')
 }
 

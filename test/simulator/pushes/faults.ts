@@ -128,7 +128,9 @@ export class Faults {
     const { ledger } = machine.disk.saved
     const others = [...this.#world.machines.values()].filter((each) => each !== machine)
     const isCopy = ({ disk }: Machine): boolean =>
-      disk.saved.ledger.version >= ledger.version && disk.saved.local.accepted === ledger.accepted
+      disk.saved.ledger.version >= ledger.version &&
+      disk.saved.local.accepted === ledger.accepted &&
+      (ledger.migrations ?? []).every(({ release }) => disk.has(release))
     if (others.length === 0 || !others.every(isCopy)) return
     this.#crash([machine])
     machine.disk = new Disk(this.#world, machine.id)
