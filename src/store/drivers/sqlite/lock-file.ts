@@ -1,6 +1,6 @@
 /** The `NodeLock` of an SQLite store: the lock of an empty database beside it, which programs for backups do not open. */
 import { realpathSync } from 'node:fs'
-import { DatabaseSync } from 'node:sqlite'
+import type { DatabaseSync } from 'node:sqlite'
 import { pathToFileURL } from 'node:url'
 import type { NodeLock } from '../../store.ts'
 import type { OpenMode } from './database.ts'
@@ -49,7 +49,8 @@ export class LockFile implements NodeLock {
     try {
       const url = pathToFileURL(`${realpathSync(this.#store)}-lock`)
       url.searchParams.set('mode', mode)
-      db = new DatabaseSync(url)
+      // Only nodes take the lock, and hosts open the store, too.
+      db = new (process.getBuiltinModule('node:sqlite').DatabaseSync)(url)
       db.exec(statements)
       return db
     } catch {
