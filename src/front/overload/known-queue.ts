@@ -15,8 +15,6 @@ const FRESH_PART = 0.2
 const [WAIT_SAMPLES, SERVICE_SAMPLES] = [8, 32]
 /** The long requests that are held back are a flood if there are so many for each slot. */
 const FLOOD_SLOTS = 3
-/** Others can wait for the end of a request that takes this part of the target, so it need not leave them a slot. */
-const BEARABLE_PART = 0.5
 /** A wait, and a request of an ordinary client, count for so many periods. */
 const RECENT_PERIODS = 3
 
@@ -133,8 +131,7 @@ export class KnownQueue {
     const hasOthers =
       this.#hasFewSlots && nowMs - this.#ordinaryMs < RECENT_PERIODS * this.#periodMs
     if (clientClass < HEAVY || expectedMs <= SPARE_PART * this.#targetMs || !hasOthers) return true
-    const leavesSlot = expectedMs > BEARABLE_PART * this.#targetMs && this.#isFlooded(nowMs)
-    return this.#heavyInFlight < Math.max(1, this.#slots - Number(leavesSlot))
+    return this.#heavyInFlight < Math.max(1, this.#slots - Number(this.#isFlooded(nowMs)))
   }
 
   /** The requests that are held back are no proof, because the free slot itself may be what keeps them here. */
