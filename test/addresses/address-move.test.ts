@@ -10,6 +10,7 @@ const RESULTS: Record<string, unknown> = {
   park: { ended: [], left: [] },
   commit: null,
 }
+const isOverdue = (): boolean => false
 
 /** Runs a move in which the shard stops answering at that call. Resolves with the calls, and why it has failed. */
 async function blockedAt(method: string): Promise<{ calls: string[]; why: string }> {
@@ -24,7 +25,13 @@ async function blockedAt(method: string): Promise<{ calls: string[]; why: string
       return isBlocked ? new Promise(() => {}) : answer
     },
   }
-  const deps = { link: { port, isOpen: true }, shards: [shard], abandoned: [], holder: port }
+  const deps = {
+    link: { port, isOpen: true },
+    shards: [shard],
+    abandoned: [],
+    holder: port,
+    isOverdue,
+  }
   let why = 'it still waits'
   mock.timers.enable({ apis: ['setTimeout'] })
   moveAddress(deps as never, INIT).catch((error: Error) => {
@@ -61,7 +68,7 @@ t.test('slow clients that are all between two requests are not taken for gone', 
     }
     const port = { call, tell: call }
     const link = { port, isOpen: true }
-    const deps = { link, shards: [port], abandoned: [], inherited: [], holder: port }
+    const deps = { link, shards: [port], abandoned: [], inherited: [], holder: port, isOverdue }
     await moveAddress(deps as never, { ...INIT, isOptional: true })
     return overtimeMs
   }

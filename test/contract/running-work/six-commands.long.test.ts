@@ -133,16 +133,16 @@ export default (request, { node }) => answer(request, node)`,
     for (const name of commands) {
       if (name === 'push') writeRelease()
       const { room, streams, leave } = await occupy()
-      const args = {
-        move: [room, 'n2'],
-        drain: ['n1'],
-        deploy: [],
-        push: ['--trial', '0'],
-        rollback: [],
-        restart: ['f1', 'n1', 'n2'],
+      const run = {
+        move: () => fleet.aries('move', room, 'n2', '--finish-timeout', limit),
+        drain: () => fleet.aries('drain', 'n1', '--finish-timeout', limit),
+        deploy: () => fleet.aries('deploy', '--finish-timeout', limit),
+        push: () => fleet.aries('push', '--trial', '0', '--finish-timeout', limit),
+        rollback: () => fleet.aries('rollback', '--finish-timeout', limit),
+        restart: () => fleet.aries('restart', 'f1', 'n1', 'n2', '--finish-timeout', limit),
       }[name]
       const beganMs = performance.now()
-      const { code, stdout, stderr } = await fleet.aries(name, ...args, '--finish-timeout', limit)
+      const { code, stdout, stderr } = await run()
       const what = `aries ${name} --finish-timeout ${limit}`
       t.comment(`${what}: ${((performance.now() - beganMs) / 1_000).toFixed(1)} s`)
       t.equal(code, name === 'drain' ? 1 : 0, what, { stdout, stderr })
