@@ -235,9 +235,10 @@ export class Cluster {
   }
 
   async #decide(ledger: Ledger): Promise<boolean> {
+    const asksStore = this.#withStore.length > 0
     const ask = async ({ client }: Reached, timeoutMs?: number): Promise<boolean> =>
-      (await client.call('decide', { ledger }, timeoutMs)).isWritten
-    if (this.#withStore.length > 0) return this.#atDecider(ask)
+      (await client.call('decide', { ledger, asksStore }, timeoutMs)).isWritten
+    if (asksStore) return this.#atDecider(ask)
     if (!(await this.#atDecider(ask))) return false
     // With a full disk, the first member forgets its decision in a restart. The others would still refuse a second one.
     const others = this.#reached.slice(1).map((member) => ask(member).catch(() => true))

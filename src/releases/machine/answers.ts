@@ -36,8 +36,8 @@ const JSON_STEPS: {
   state: (follower, { asksStore }) => follower.state(asksStore),
   newer: ({ ledger }, { version }) => (rankOf(ledger) > version ? { ledger } : {}),
   heartbeat: (follower, { token, isOver }) => ({ replacedBy: follower.heartbeat(token, isOver) }),
-  decide: async (follower, { ledger }) => ({
-    isWritten: await follower.copy.decide(ledger ?? malformed()),
+  decide: async (follower, { ledger, asksStore }) => ({
+    isWritten: await follower.copy.decide(ledger ?? malformed(), asksStore),
   }),
   adopt: (follower, { ledger }) => follower.copy.adopt(ledger ?? malformed()).then(() => ({})),
   giveway: (follower) => follower.giveWay().then(() => ({})),

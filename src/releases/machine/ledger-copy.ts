@@ -35,7 +35,7 @@ export class LedgerCopy {
   }
 
   /** Makes `ledger` the next version, unless another one is. A command may repeat the call. */
-  async decide(ledger: Ledger): Promise<boolean> {
+  async decide(ledger: Ledger, asksStore = false): Promise<boolean> {
     const store = this.#init.store()
     const isSame = (other: Ledger): boolean => textOf(other) === textOf(ledger)
     if (store) {
@@ -48,6 +48,8 @@ export class LedgerCopy {
       await this.adopt(isWritten ? ledger : current)
       return isWritten
     }
+    // A member that has restarted on a new machine would decide without what the store knows.
+    if (asksStore) refuse('a push or rollback needs the store, which this member cannot reach yet')
     await this.write(({ ledger: own }) => (own.version < ledger.version ? { ledger } : {}))
     this.#init.onChange()
     return isSame(this.ledger)

@@ -90,8 +90,8 @@ export interface Steps {
   newer(input: { version: number }): { ledger?: Ledger }
   /** `replacedBy`: who has begun another push or rollback since. */
   heartbeat(input: { token: string; isOver?: boolean }): { replacedBy?: string | undefined }
-  /** The compare-and-set. */
-  decide(input: { ledger: Ledger }): { isWritten: boolean }
+  /** The compare-and-set. With `asksStore`, a member that has no store any more refuses. */
+  decide(input: { ledger: Ledger; asksStore?: boolean }): { isWritten: boolean }
   adopt(input: { ledger: Ledger }): object
   /** A node ends its running deploy or trial, and then answers. A member of 0.7.0 refuses the step. */
   giveway(input: OfPush): object
