@@ -24,6 +24,7 @@ import {
   interpolate,
   maskVariables,
   unmask,
+  variablesIn,
   verbatim,
 } from './text/interpolate.ts'
 import { namesIn } from './text/key-parts.ts'
@@ -32,6 +33,11 @@ import { onlySettings } from './text/top-keys.ts'
 import { readQuantity, type Unit } from './text/units.ts'
 import { inlineAliases } from './text/yaml-aliases.ts'
 import { lineMistake, oddities, parseMistakes } from './text/yaml-mistakes.ts'
+
+/** The keys that lead to a command line or its variables. A shell replaces the variables of a line by itself. */
+const OF_PROGRAM = /^(?:(?:routes|backends \S+) (?:command|env \S+)|push (?:before|check))$/
+/** Only the node that starts a copy knows its port. */
+const PORT = /(?<!\$)\$(?:PORT\b|\{PORT(?::-[^}]*)?\})/g
 
 /** A YAML file: its data with environment variables replaced, and the position of each value. */
 export class ConfigDocument {
@@ -43,6 +49,8 @@ export class ConfigDocument {
   readonly #conversions: string[] = []
   /** The scalars with variables, and their text with the values exactly as the environment has them. */
   readonly #interpolated = new Map<Scalar, string>()
+  /** By top-level setting: the variables that it uses, with their values. */
+  readonly #variables = new Map<string, Map<string, string>>()
   #data: unknown
   /** Of the settings as they are written: without comments, the values of variables, and the cluster key. */
   fingerprint = 0
@@ -116,6 +124,11 @@ export class ConfigDocument {
     }
     const value = this.setting(name)
     return Array.isArray(value) ? value.map((each, i) => at([name, i], each)) : at([name], value)
+  }
+
+  /** The variables that a setting at the top level uses, with their values. */
+  variablesOf(name: string): ReadonlyMap<string, string> {
+    return this.#variables.get(name) ?? new Map()
   }
 
   /** The entries of the list `name` with their paths, or none if it is not a list. */
@@ -249,11 +262,15 @@ export class ConfigDocument {
     visit(this.#doc, {
       Scalar: (_key, scalar, ancestors) => {
         if (typeof scalar.value !== 'string') return
-        const written = unmask(scalar.value)
+        let written = unmask(scalar.value)
         scalar.value = written
         const offset = scalar.range?.[0] ?? 0
         if (written.includes(UNREADABLE)) this.#addAt(offset, UNREADABLE_MESSAGE)
-        if (env === undefined) return
+        const keys = ancestors.flatMap((each) => (isPair(each) ? String(each.key) : []))
+        const isOfProgram = OF_PROGRAM.test(keys.join(' '))
+        const isForShell = isOfProgram && !keys.includes('env') && isPair(ancestors.at(-1))
+        if (env === undefined || isForShell) return
+        if (isOfProgram) written = written.replace(PORT, () => '$${PORT}')
         const bare = isResponseBody(ancestors) ? undefined : bareVariable(written, env)
         if (bare !== undefined) {
           this.#addAt(offset, `has \`$${bare}\`, which is not replaced; write \`\${${bare}}\``)
@@ -264,6 +281,9 @@ export class ConfigDocument {
         for (const words of problems) this.#addAt(offset, words + hint)
         scalar.value = text
         this.#interpolated.set(scalar, verbatim(written, env))
+        const used = this.#variables.get(keys[0]!) ?? new Map<string, string>()
+        for (const name of variablesIn(written)) used.set(name, env[name] ?? '')
+        this.#variables.set(keys[0]!, used)
       },
     })
   }

@@ -26,6 +26,7 @@ import { listenerSchema } from './schema/listeners.ts'
 import { mapSchema } from './schema/map.ts'
 import { pushSettingsOf } from './schema/push.ts'
 import { type Config, type ConfigFile, configSchema, type Listener } from './schema.ts'
+import { secretVariablesOf } from './secret-variables.ts'
 import { isAbsent, refuseStandalonePorts, standaloneMap } from './standalone.ts'
 import { resolveStore, sqliteFile, storeProblem } from './store.ts'
 import { listenWords } from './text/address-words.ts'
@@ -57,6 +58,7 @@ interface LoadOptions {
     /** They replace those of the file. */
     readonly keys: Pick<Config, 'keys' | 'keyFile' | 'certificate'>
     readonly keysFolder: string
+    readonly secretVariables: readonly string[]
     /** A valid store with an absolute path, which replaces that of the file. */
     readonly store: string | undefined
     readonly dataPath: DataPath
@@ -176,6 +178,7 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
     finishTimeoutMs,
     push: pushSettingsOf(parsed.push, defaults),
     ...keys,
+    secretVariables: [...secretVariablesOf(document), ...(machine?.secretVariables ?? [])],
     file: configFile,
     fingerprint: document.fingerprint,
     mapFile,

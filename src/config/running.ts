@@ -8,6 +8,8 @@ import type { OwnAddress } from './text/places.ts'
 export const DEV = 'ARIES_DEV'
 /** The variable with the descriptor of the code image that the nodes of `aries dev` share at first (ADR 33). */
 export const DEV_CODE = 'ARIES_DEV_CODE'
+/** Has the name of the command in the processes that a node starts for it. No member may start there. */
+export const IN_COMMAND = 'ARIES_COMMAND'
 /** The file name that means standard output. Not in the schema, which shards do not load. */
 export const STDOUT = 'stdout'
 

@@ -236,6 +236,8 @@ export interface Config
   readonly keys: readonly string[]
   /** Absolute path of `keyFile`. Undefined: the keys are in the configuration. */
   readonly keyFile: string | undefined
+  /** See `secretVariablesOf`. */
+  readonly secretVariables?: readonly string[]
   readonly project?: Project | undefined
   /** Task name → absolute path of its module. */
   readonly tasks: ReadonlyMap<ModuleName, string>

@@ -48,6 +48,12 @@ export function verbatim(text: string, env: Environment): string {
   return interpolate(text, env, (value) => value).text
 }
 
+export function variablesIn(text: string): string[] {
+  return Array.from(text.matchAll(PLACEHOLDER)).flatMap(
+    ([, expression = '']) => EXPRESSION.exec(expression)?.[1] ?? [],
+  )
+}
+
 /** The name of a variable without braces, which is not replaced. */
 export function bareVariable(text: string, env: Environment): string | undefined {
   const name = /\$([A-Z][A-Z0-9_]{2,})/.exec(text)?.[1]

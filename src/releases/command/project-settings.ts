@@ -9,6 +9,7 @@ import { validate } from '../../config/issues.ts'
 import { namedProjectFile, PROJECT_SETTING } from '../../config/project.ts'
 import { loadPlatform } from '../../config/project-platform.ts'
 import { linkedPathsOf, pushSchema } from '../../config/schema/push.ts'
+import { URL_PASSWORD } from '../../config/secret-variables.ts'
 import { interpolate } from '../../config/text/interpolate.ts'
 import { type KeyPath, Problems } from '../../config/text/problems.ts'
 import { refuse } from '../shared/manifest.ts'
@@ -20,7 +21,6 @@ const PARTS =
 const SERVED = /^routes\.\d+\.(?:files|tryFiles)$/
 const PRIVATE_KEYS = /^keyFile$|^(?:certificate|.*\.tls|.*\.certificates\.\d+)\.key$/
 const SECRETS = /^key(?:\.\d+)?$|^admin\.password$|\.(?:sticky\.secret|externalAccount\.key)$/
-const URL_PASSWORD = /^[a-z][\w+]*:\/\/(?:[^/:@]*:([^/]*)@|.*[?&](?:ssl)?password=([^&]*))/
 
 /** The settings that decide what travels. An edition from a variable counts as the first, which leaves nothing out. */
 const OWN_SETTINGS = z.object({

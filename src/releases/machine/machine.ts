@@ -9,6 +9,7 @@ import { memberFiles, resolveKeys } from '../../config/keys.ts'
 import { loadConfig } from '../../config/load.ts'
 import { mapSchema } from '../../config/schema/map.ts'
 import { type ClusterMap, type Config, configSchema } from '../../config/schema.ts'
+import { secretVariablesOf } from '../../config/secret-variables.ts'
 import { isAbsent, standaloneMap } from '../../config/standalone.ts'
 import { resolveStore, storeAtStart, storeProblem } from '../../config/store.ts'
 import { Problems } from '../../config/text/problems.ts'
@@ -40,6 +41,7 @@ export interface Machine {
   /** `releases.folder`. Undefined: the setting was removed. */
   readonly folder: string | undefined
   readonly keys: Pick<Config, 'keys' | 'keyFile' | 'certificate'>
+  readonly secretVariables: readonly string[]
   readonly requiresEncryption: boolean
   /** Replaces the store of every release. That of a whole configuration does not: it may be out of date since the first push. */
   readonly store: string | undefined
@@ -90,6 +92,7 @@ export async function readMachine({ file, mapFile: named }: MachineSource): Prom
     file,
     folder: settings.releases && resolve(here, settings.releases.folder),
     keys: { ...keys, certificate: settings.certificate && memberFiles(settings.certificate, here) },
+    secretVariables: secretVariablesOf(document),
     requiresEncryption: settings.encryption === 'required',
     store: store && resolveStore(store, (path) => resolve(here, path)),
     isWhole,
@@ -158,6 +161,7 @@ export async function loadRelease(
     machine: {
       keys: machine.keys,
       keysFolder: dirname(machine.file),
+      secretVariables: machine.secretVariables,
       store: machine.store,
       dataPath,
     },

@@ -1,0 +1,82 @@
+/** A program that nodes run as it is, and that listens on `$PORT`. */
+import { z } from 'zod'
+import { id, integer, ms, oneOrMore } from './values.ts'
+
+const COPIES_MAX = 64
+const STOP_SIGNALS = ['SIGTERM', 'SIGINT', 'SIGQUIT', 'SIGHUP', 'SIGUSR1', 'SIGUSR2'] as const
+
+const argument = z
+  .string()
+  .max(16_384)
+  .refine((text) => !text.includes('\0'), 'must not have a zero byte')
+
+/** A string runs in a shell, and a list does not. */
+export const commandLine = z.union([
+  argument.refine((text) => text.trim() !== '', 'must name a program, as in `npm start`'),
+  z
+    .array(argument)
+    .min(1)
+    .max(1_000)
+    .refine(([program]) => program !== '', 'must begin with a program, as in `[node, server.js]`'),
+])
+
+export type CommandLine = string | readonly string[]
+
+/** The keys that a route can have itself. */
+export const routeCommandKeys = {
+  command: commandLine.describe(
+    'A program that listens on the port in the variable `PORT`, such as `npm start`. A string runs in a shell, and a list does not. It runs in the top folder of the project (docs/reference/commands.md).',
+  ),
+  env: z
+    .record(z.string().regex(/^[A-Za-z_]\w*$/, 'is not a valid name of a variable'), argument)
+    .optional()
+    .describe(
+      'Further variables of the program. `$PORT` in a value stands for its port. Absent: it has the variables of tasks, without those of the cluster key and of the password of the store.',
+    ),
+}
+
+export const commandSchema = z.strictObject({
+  ...routeCommandKeys,
+  copies: integer(1, COPIES_MAX).default(1).describe('Copies of the program on each node.'),
+  pin: oneOrMore(id, 1_000)
+    .optional()
+    .describe('The only nodes that run the program: one id, or a list. Default: all.'),
+  protocol: z
+    .enum(['http', 'h2c'])
+    .default('http')
+    .describe('What the program speaks with routes. `h2c`: HTTP/2 without TLS, as for gRPC.'),
+  readyPath: z
+    .string()
+    .regex(/^\/[!-~]*$/, 'must begin with / and be printable ASCII')
+    .optional()
+    .describe(
+      'A new copy is ready when a GET of this path has a status below 400. Absent: when the copy accepts connections.',
+    ),
+  startTimeoutMs: ms
+    .default(60_000)
+    .describe('Maximum time in milliseconds for a new copy to become ready.'),
+  stopSignal: z
+    .enum(STOP_SIGNALS)
+    .default('SIGTERM')
+    .describe('The signal that all processes of an old copy get when its responses have ended.'),
+  stopTimeoutMs: ms
+    .default(30_000)
+    .describe('Time in milliseconds after `stopSignal` at which the processes are killed.'),
+  lifecycle: z
+    .enum(['start-first', 'stop-first'])
+    .default('start-first')
+    .describe(
+      '`start-first`: a new copy starts while the old copy serves. `stop-first`: all processes of the old copy have ended before the new copy starts, and requests wait meanwhile. A program with local files needs `stop-first`, and `pin` with one node.',
+    ),
+})
+
+export type CommandSettings = z.output<typeof commandSchema>
+
+/** A command as nodes run it. */
+export interface CommandConfig extends Omit<CommandSettings, 'pin'> {
+  readonly name: string
+  /** Undefined: all nodes. */
+  readonly pin: readonly string[] | undefined
+  /** Absolute path of the top of the project or release. */
+  readonly cwd: string
+}
