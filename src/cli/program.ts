@@ -2,6 +2,7 @@
  * All commands, also the source of `docs/reference/cli.md`. Their code is imported when they run. A command that only
  * asks the cluster and prints the answer comes from its row in `OPERATIONS`.
  */
+
 import { Argument, Command, InvalidArgumentError, Option } from 'commander'
 import type { CommandParam, Operation } from '../admin/operation.ts'
 import { OPERATION_ROWS, OPERATIONS, type OperationName } from '../admin/operations.ts'
@@ -10,6 +11,7 @@ import { AriesError } from '../base/errors.ts'
 import { FINISH_TIMEOUT_MS_MAX } from '../base/finish-time.ts'
 import { formatWorkerId, parseWorkerId, type WorkerId } from '../base/identity.ts'
 import { VERSION } from '../base/version.ts'
+import { IN_COMMAND } from '../config/running.ts'
 import { formatQuantity, quantityForms, readQuantity, type Unit } from '../config/text/units.ts'
 import { WORKER_ORDERS, WORKERS_LIMIT_MAX } from '../wire/rpc.ts'
 import { TRIAL_MS_MAX } from '../wire/trial.ts'
@@ -131,7 +133,7 @@ a folder with a wrangler file, creates only the configuration that runs its proj
     .option('--no-restart', 'do not restart processes that crashed')
     .example('aries dev --nodes 5')
     .runs(async () => {
-      refuseWindows()
+      refuseUnfitPlace()
       return (await import('./dev/dev.ts')).dev
     })
   command(program, 'front', 'run one front (reverse proxy) in the foreground')
@@ -195,14 +197,19 @@ async function frontCode<T>(load: () => Promise<T>): Promise<T> {
 }
 
 async function memberCode<T>(load: () => Promise<T>): Promise<T> {
-  refuseWindows()
+  refuseUnfitPlace()
   const { keepFiles } = await import('./members/keep-files.ts')
   keepFiles()
   return load()
 }
 
 /** Members need signals, process groups and inherited sockets. Without them they would fail late and obscurely. */
-function refuseWindows(): void {
+function refuseUnfitPlace(): void {
+  const command = process.env[IN_COMMAND]
+  if (command !== undefined) {
+    const words = `the command ${command} starts Aries itself; name the program that listens on $PORT, such as \`node server.js\``
+    throw new AriesError('ARIES_E_USAGE', words)
+  }
   if (process.platform !== 'win32') return
   throw new AriesError('ARIES_E_USAGE', 'fronts and nodes do not run on Windows; use WSL 2')
 }

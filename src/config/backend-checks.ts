@@ -1,14 +1,17 @@
 /** Validates groups of servers, named or not, and finds the one of a route or listener. */
+
 import { dirname, resolve } from 'node:path'
 import { parseUpstream } from '../base/address.ts'
 import { suggest } from '../base/suggest.ts'
 import { entriesOf } from './backends.ts'
+import { Commands } from './commands.ts'
 import type { ConfigDocument } from './document.ts'
 import { healthKind } from './health-kind.ts'
 import { urlsOf, type WeighedEntry } from './routes.ts'
+import type { CommandConfig } from './schema/command.ts'
 import type { OwnHealth } from './schema/health.ts'
-import { backendKeys, backendSchema } from './schema/upstreams.ts'
-import type { Backend, Listener, WrittenListener } from './schema.ts'
+import { backendKeys, backendSchema, commandBackendSchema } from './schema/upstreams.ts'
+import type { Backend, Listener, WrittenListener, WrittenRoute } from './schema.ts'
 import { upstreamWords } from './text/address-words.ts'
 import type { KeyPath } from './text/problems.ts'
 import { formatPath } from './text/problems.ts'
@@ -24,11 +27,18 @@ export class Backends {
   readonly #named = new Map<string, Backend>()
   readonly #warnings: string[] = []
   readonly #used = new Set<string>()
+  readonly #commands: Commands
+  /** The commands that routes and listeners use. */
+  readonly commands = new Map<string, CommandConfig>()
 
   constructor(document: ConfigDocument) {
     this.#document = document
+    this.#commands = new Commands(document)
     for (const [path, value] of document.section('backends')) {
-      const backend = backendSchema.safeParse(value).data ?? { upstreams: [] }
+      const command = commandBackendSchema.safeParse(value).data
+      const backend = command
+        ? this.#commands.add(path[1], command, path)
+        : (backendSchema.safeParse(value).data ?? { upstreams: [] })
       this.#named.set(path[1], {
         ...this.#checked(backend, protocolOf(backend) ?? 'http', path),
         backend: path[1],
@@ -38,11 +48,12 @@ export class Backends {
 
   /** Read it after all routes and listeners. */
   get warnings(): string[] {
-    const unused = [...this.#named.keys()]
-      .filter((name) => !this.#used.has(name))
-      .map(
-        (name) => `backends.${name}: no route or listener uses it, so its servers are not checked`,
-      )
+    const unused = [...this.#named]
+      .filter(([name]) => !this.#used.has(name))
+      .map(([name, { program }]) => {
+        const effect = program ? 'its command does not run' : 'its servers are not checked'
+        return `backends.${name}: no route or listener uses it, so ${effect}`
+      })
     return [...this.#warnings, ...unused]
   }
 
@@ -63,7 +74,21 @@ export class Backends {
     } else if ((protocolOf(backend) ?? protocol) !== protocol) {
       add(`${name} has servers of another protocol; name a backend with \`${protocol}://\` URLs`)
     } else if (protocol === 'tcp') this.#checkForTcp(backend, ['backends', name])
-    return backend ?? { upstreams: [] }
+    return this.#use(backend ?? { upstreams: [] })
+  }
+
+  /** The backend of a route that has a command itself. */
+  ofCommand(route: Extract<WrittenRoute, { command: unknown }>, path: KeyPath): Backend {
+    const { command, env, capacity } = route
+    const written = { ...settingsOf(route), command, env, capacity }
+    const backend = this.#commands.add(this.#commands.nameFor(route), written, path)
+    return this.#use(this.#checked(backend, 'http', path))
+  }
+
+  #use(backend: Backend): Backend {
+    const { name } = backend.program ?? {}
+    if (name !== undefined) this.commands.set(name, this.#commands.get(name)!)
+    return backend
   }
 
   /** The listener at `path` with its backends. */
@@ -89,7 +114,10 @@ export class Backends {
 
   #checked(backend: Backend, protocol: Protocol, path: KeyPath): Backend {
     const document = this.#document
-    checkUpstreams(document, backend.upstreams, protocol, [...path, 'upstreams'])
+    if (!backend.program)
+      checkUpstreams(document, backend.upstreams, protocol, [...path, 'upstreams'])
+    else if (backend.health?.port !== undefined || backend.health?.tls !== undefined)
+      document.add([...path, 'health'], 'checks a copy at its own port; remove `port` and `tls`')
     const seen = new Set<string>()
     for (const [url, at] of protocol === 'http'
       ? urlsAt(backend.upstreams, [...path, 'upstreams'])

@@ -1,9 +1,11 @@
 /** Validates `classes` and `resources`: options that exclude each other, and references to names. */
+
 import type { z } from 'zod'
 import { parseWorkerId } from '../base/identity.ts'
 import { suggest } from '../base/suggest.ts'
 import type { ConfigDocument } from './document.ts'
 import { classSchema, type Near } from './schema/classes.ts'
+import { commandBackendSchema } from './schema/upstreams.ts'
 import type { ModuleName } from './schema.ts'
 import type { KeyPath } from './text/problems.ts'
 
@@ -21,6 +23,10 @@ export function checkClasses(document: ConfigDocument, known: KnownNames): void 
     for (const [i, node] of nodes.entries()) {
       if (typeof node === 'string') checkNode(document, node, [...path, i], known)
     }
+  }
+  for (const [path, backend] of document.section('backends')) {
+    const { pin } = commandBackendSchema.safeParse(backend).data ?? {}
+    checkPin(document, pin, path, known)
   }
   for (const [path, options] of document.section('classes')) {
     const [, name] = path
@@ -50,9 +56,7 @@ function checkOptions(
       'cannot be used with `lifecycle: stop-first`, because the application could wake on another node while it still saves; leave it out'
     document.add([...path, 'sleepAfterMs'], words)
   }
-  for (const [i, node] of [pin ?? []].flat().entries()) {
-    checkNode(document, node, [...path, 'pin', ...(Array.isArray(pin) ? [i] : [])], known)
-  }
+  checkPin(document, pin, path, known)
   if (!near) return
   if ('node' in near) checkNode(document, near.node, [...path, 'near', 'node'], known)
   const resources = document.section('resources').map(([[, name]]) => name)
@@ -87,6 +91,17 @@ function nearProblem(
     }
   }
   return undefined
+}
+
+function checkPin(
+  document: ConfigDocument,
+  pin: string | string[] | undefined,
+  path: KeyPath,
+  known: KnownNames,
+): void {
+  for (const [i, node] of [pin ?? []].flat().entries()) {
+    checkNode(document, node, [...path, 'pin', ...(Array.isArray(pin) ? [i] : [])], known)
+  }
 }
 
 function checkNode(

@@ -1,4 +1,4 @@
-/** Reads what can be known of a command line without a shell. Pure. */
+/** Names commands, and reads what can be known of their lines without a shell. Pure. */
 import type { CommandLine } from './schema/command.ts'
 
 /** Words that a shell runs by itself. */
@@ -20,4 +20,16 @@ export function programOf(command: CommandLine): string | undefined {
   const [program = ''] = wordsOf(command)
   if (typeof command !== 'string') return program
   return PLAIN_WORD.test(program) && !OF_SHELL.test(program) ? program : undefined
+}
+
+const URL_PREFIX = 'command:'
+
+/** The name of a command among upstreams, and in trials. */
+export function commandUrl(name: string): string {
+  return URL_PREFIX + name
+}
+
+/** Undefined: `url` is not that of a command. */
+export function commandIn(url: string): string | undefined {
+  return url.startsWith(URL_PREFIX) ? url.slice(URL_PREFIX.length) : undefined
 }

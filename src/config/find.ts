@@ -1,5 +1,5 @@
 import { lstatSync } from 'node:fs'
-import { dirname, join, resolve } from 'node:path'
+import { basename, dirname, join, resolve } from 'node:path'
 import { projectFileIn } from './project.ts'
 
 /**
@@ -16,6 +16,12 @@ export function findConfig(folder: string): string | undefined {
   }
   const single = resolve(folder, 'aries.yaml')
   return exists(single) ? single : undefined
+}
+
+/** The folder of the configuration, or the one above `config/`. */
+export function projectFolderOf(configFile: string): string {
+  const folder = dirname(configFile)
+  return basename(folder) === 'config' ? dirname(folder) : folder
 }
 
 function exists(file: string): boolean {

@@ -205,6 +205,7 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
     },
     ...(project && { project }),
     tasks: routes.tasks,
+    ...(backends.commands.size > 0 && { commands: backends.commands }),
     schedules: resolveSchedules(parsed.schedules, folder),
     classes: resolveClasses(
       routes.classes,
@@ -327,6 +328,7 @@ function checkNodeless(document: ConfigDocument, mapFile: string): void {
     ...document.list('routes'),
     ...document.list('listeners'),
     ...schedulesIn(document),
+    ...document.section('backends'),
   ]
   for (const [path, value] of users) {
     const key = nodeKeyOf(Object(value))

@@ -118,12 +118,16 @@ function checkEntries(
   path: KeyPath,
   urlRules: readonly UrlRule[],
 ): void {
-  const { upstreams, forwarder, backend } = route
+  const { upstreams, forwarder, backend, program } = route
   const base = backend === undefined ? path : ['backends', backend]
   for (const [url, at] of urlsAt(upstreams, [...base, 'upstreams'])) {
-    const normal = normalUpstream(url)
+    const normal = program ? `${program.protocol}:` : normalUpstream(url)
     const broken = urlRules.find(([pattern]) => !pattern.test(normal))
-    if (forwarder === 'http-proxy' && !normal.startsWith('http://')) {
+    if (program && forwarder === 'http-proxy') {
+      document.add([...path, 'forwarder'], 'cannot be used with a command; remove it')
+    } else if (program && broken) {
+      document.add([...base, 'command'], 'needs `protocol: h2c` in an entry of `backends` for gRPC')
+    } else if (forwarder === 'http-proxy' && !normal.startsWith('http://')) {
       document.add(at, 'must be `http://…` with `forwarder: http-proxy`')
     } else if (broken) document.add(at, broken[1])
   }

@@ -3,7 +3,9 @@ import type { Config, Listener, Route } from './schema.ts'
 
 /** Whether a route or listener needs nodes. If none does, a front works without them. */
 export function needsNodes({ routes, listeners }: Pick<Config, 'routes' | 'listeners'>): boolean {
-  return [...routes, ...listeners].some((each) => nodeKeyOf(each) !== undefined)
+  return [...routes, ...listeners].some(
+    (each) => nodeKeyOf(each) !== undefined || 'program' in each,
+  )
 }
 
 /** Whether a route or listener serves files or upstreams, also while no node is alive. */
@@ -11,7 +13,9 @@ export function worksWithoutNodes({
   routes,
   listeners,
 }: Pick<Config, 'routes' | 'listeners'>): boolean {
-  return [...routes, ...listeners].some((each) => 'files' in each || 'upstreams' in each)
+  return [...routes, ...listeners].some(
+    (each) => 'files' in each || ('upstreams' in each && !each.program),
+  )
 }
 
 export type ListenerTls = NonNullable<Extract<Listener, { worker: string }>['tls']> & {
@@ -30,8 +34,9 @@ export function usesAcme({ listeners }: Pick<Config, 'listeners'>): boolean {
   return listeners.some((listener) => tlsOf(listener)?.acme !== undefined)
 }
 
-/** The key that names the task or worker of a route or listener. Undefined if it needs no node. */
-export function nodeKeyOf(each: object): 'task' | 'worker' | undefined {
+/** The key that names the task, worker or command of a route, listener or backend. Undefined if it needs no node. */
+export function nodeKeyOf(each: object): 'task' | 'worker' | 'command' | undefined {
+  if ('command' in each) return 'command'
   if ('task' in each) return 'task'
   return 'worker' in each ? 'worker' : undefined
 }

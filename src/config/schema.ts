@@ -3,12 +3,14 @@
  * `config/*.schema.json` and `docs/reference/config.md` derive from it. Every limit has a finite
  * default.
  */
+
 import { z } from 'zod'
 import { KEYS_MAX } from '../base/keys.ts'
 import type { Project } from './project.ts'
 import { balanceSchema } from './schema/balance.ts'
 import { certificateSchema } from './schema/certificate.ts'
 import { type ClassConfig, classesSchema, resourcesSchema } from './schema/classes.ts'
+import type { CommandConfig } from './schema/command.ts'
 import { accessLogSchema, frontSchema } from './schema/front.ts'
 import { healthSchema, outliersSchema } from './schema/health.ts'
 import { listenerSchema } from './schema/listeners.ts'
@@ -159,6 +161,8 @@ export type ConfigFile = z.output<typeof configSchema>
 export type Backend = BackendSettings & {
   /** Its name in `backends`. */
   readonly backend?: string | undefined
+  /** Set if the servers are the copies of a command. Its only upstream is then `commandUrl`. */
+  readonly program?: Pick<CommandConfig, 'name' | 'protocol'> | undefined
   /** By URL: the names of the servers that other backends check differently. */
   readonly serverNames?: Readonly<Record<string, string>>
   /** By URL: the name that `sticky` hashes. See `withStickyNames`. */
@@ -191,7 +195,7 @@ type WithOnePath<T> = T extends unknown
   : never
 
 export type Route = WithOnePath<
-  WithBackend<Exclude<WrittenRoute, { backend: string } | { file: string }>>
+  WithBackend<Exclude<WrittenRoute, { backend: string } | { file: string } | { command: unknown }>>
 >
 
 export type { ClassConfig, ClassOptions, Near } from './schema/classes.ts'
@@ -241,6 +245,8 @@ export interface Config
   readonly project?: Project | undefined
   /** Task name → absolute path of its module. */
   readonly tasks: ReadonlyMap<ModuleName, string>
+  /** By name: the commands that routes and listeners use. */
+  readonly commands?: ReadonlyMap<string, CommandConfig>
   /** Worker class → its module and options. */
   readonly classes: ReadonlyMap<ModuleName, ClassConfig>
 }

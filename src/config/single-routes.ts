@@ -36,6 +36,11 @@ export function* singleRoutes(
 }
 
 function withTarget(route: WrittenRoute, path: KeyPath, backends: Backends) {
+  if ('command' in route) {
+    // Fronts get the routes, and need neither the line nor the variables.
+    const { command: _command, env: _env, capacity: _capacity, ...rest } = route
+    return { ...rest, ...backends.ofCommand(route, path) }
+  }
   if ('upstreams' in route || 'backend' in route)
     return { ...route, ...backends.of(route, 'http', path) }
   if (!('file' in route)) return route

@@ -27,8 +27,8 @@ export function standaloneMap(
     ['map', PROJECT_SETTING, 'classes', 'schedules'].some(
       (name) => config.setting(name) !== undefined,
     ) ||
-    [...config.list('routes'), ...config.list('listeners')].some(([, each]) =>
-      nodeKeyOf(Object(each)),
+    [...config.list('routes'), ...config.list('listeners'), ...config.section('backends')].some(
+      ([, each]) => nodeKeyOf(Object(each)),
     )
   if (isCluster) return undefined
   const portOf = (name: keyof typeof PORTS): unknown => Object(settings)[name]?.port ?? PORTS[name]

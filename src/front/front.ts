@@ -35,6 +35,7 @@ import type { Acme, AcmeFailures } from './acme/acme.ts'
 import type { Challenge } from './acme/challenge.ts'
 import { Board, BoardWriter, isVacated, takesTasks } from './balance/board.ts'
 import { SharedCounts } from './balance/shared-counts.ts'
+import type { NodeCopies } from './copies/node-copies.ts'
 import { FileNotes } from './files/file-notes.ts'
 import type { Inheritance } from './handover/handover.ts'
 import { ReplacedWork } from './handover/replaced-work.ts'
@@ -124,6 +125,8 @@ export class Front {
   readonly certificates: Certificates
   /** Undefined while no listener uses ACME. */
   #acme: Acme | undefined
+  /** Undefined while the configuration has had no command. */
+  #copies: NodeCopies | undefined
   #challenges: readonly Challenge[] = []
   readonly states: UpstreamStates
   readonly requests = new RecordedRequests()
@@ -202,6 +205,7 @@ export class Front {
           rates: this.#rates.buffer,
           nodes: this.#writer.views(deps.membership.members()),
           names: this.states.names,
+          copies: this.states.copies,
           checked: this.states.checked(),
           down: this.states.down(),
           unhealthy: this.states.unhealthy(),
@@ -228,6 +232,7 @@ export class Front {
     this.#listeners = await probeNew(listeners.map(parseListener), ports)
     closeUnused(inherited?.sockets ?? [], this.#listeners)
     await this.states.lookUp(table, this.#listeners)
+    await this.#followCopies(this.#config)
     await this.#setAcme(this.#config)
     await this.#acme?.load()
     this.#refreshBoard()
@@ -240,6 +245,7 @@ export class Front {
     if (joined.status === 'rejected' || listening.status === 'rejected') {
       this.#unsubscribe()
       this.#acme?.stop()
+      await this.#copies?.stop()
       if (joined.status === 'fulfilled' && !this.#hasPredecessor) await membership.leave()
       if (listening.status === 'fulfilled') await this.#shards.stop({ graceMs: 0 })
       throw joined.status === 'rejected'
@@ -358,7 +364,7 @@ export class Front {
     this.#acme?.stop()
     this.states.stop()
     this.files.stop()
-    await this.spans.stop()
+    await Promise.all([this.spans.stop(), this.#copies?.stop()])
   }
 
   /** The addresses of the listeners, in the order of the configuration, with the chosen ports. */
@@ -457,6 +463,9 @@ export class Front {
     const before = this.#shardConfig(this.#config, this.#listeners)
     await this.certificates.load(config)
     await this.states.lookUp(table, listeners)
+    // The routes of both configurations need their copies until the shards have changed.
+    const commands = new Map([...(this.#config.commands ?? []), ...(config.commands ?? [])])
+    await this.#followCopies({ keys: this.#config.keys, commands })
     const kept = new Set(listeners.map(listenerKey))
     const removed = [...open.keys()].filter((key) => !kept.has(key))
     const configure = (): Promise<void> =>
@@ -477,6 +486,7 @@ export class Front {
     this.spans.set(config.front.trace?.export)
     this.#setStates(table)
     this.#warn()
+    await this.#followCopies(config)
     await this.#setAcme(config)
     await this.#acme?.reseal()
     this.#acme?.start()
@@ -491,6 +501,23 @@ export class Front {
     this.files.watch(this.#config)
     const warnings = [...nodeWarnings(this.#config), ...(this.#config.userFileWarnings ?? [])]
     for (const words of warnings) this.#deps.log.warn(words)
+  }
+
+  /** The code is loaded when the configuration has a command. */
+  async #followCopies(config: Pick<Config, 'commands' | 'keys'>): Promise<void> {
+    const { membership, peers, world } = this.#deps
+    if (config.commands?.size && peers && this.#copies === undefined) {
+      const { NodeCopies: Loaded } = await import('./copies/node-copies.ts')
+      this.#copies = new Loaded({
+        membership,
+        peers,
+        clock: world.clock,
+        onChange: (copies) => this.states.setCopies(copies),
+        count: (ids) => this.#shards.copyWork(ids),
+        unhealthy: () => this.states.unhealthyCopies(),
+      })
+    }
+    await this.#copies?.setConfig(config)
   }
 
   /** The code of ACME is loaded when a listener uses it. */
@@ -578,6 +605,7 @@ export class Front {
     const nodes = this.#writer.views([member])
     if (nodes.length > 0) this.#shards.tellAll('nodes', { nodes })
     this.#tellTokens()
+    this.#copies?.onMembersChanged()
     const { role, state, id } = member
     if (role === 'node' && before !== undefined && state !== before) void this.#tellSilence(member)
     if (role !== 'node') return

@@ -60,13 +60,13 @@ export interface NodeCode {
   /** The release of the accepted generation. Undefined: its code was not pushed. */
   readonly release: string | undefined
   /** The classes and tasks of that generation. */
-  readonly modules: Pick<Config, 'classes' | 'tasks' | 'codeStart'> | undefined
+  readonly modules: Pick<Config, 'classes' | 'tasks' | 'commands' | 'codeStart'> | undefined
   /** The releases of all its hosts and pools. */
   readonly inUse: readonly string[]
   readonly isDeploying: boolean
   /** A deploy has stopped, and has left workers with its code, although they can return to the accepted code. */
   readonly hasStranded: boolean
-  /** The working directories of its jobs. */
+  /** The working directories of its jobs and copies. */
   readonly jobFolders: readonly string[]
   /** Undoes the running trial, and gives up a deploy whose workers wait. */
   cancel(): void

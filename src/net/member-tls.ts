@@ -42,7 +42,11 @@ const SILENCE_TIMEOUT_MS = 60_000
 /**
  * Data that is written before the end of the handshake is only sent if the other side has the key.
  */
-export function connectSecurely({ host, port }: Address, key: TlsKey): TLSSocket {
+export function connectSecurely(
+  { host, port }: Address,
+  key: TlsKey,
+  servername?: string,
+): TLSSocket {
   const psk = Buffer.from(key.secret, 'hex')
   const { connect, createSecureContext } = loadTls()
   clientContext ??= createSecureContext(TLS_OPTIONS)
@@ -50,6 +54,7 @@ export function connectSecurely({ host, port }: Address, key: TlsKey): TLSSocket
     secureContext: clientContext,
     host,
     port,
+    ...(servername && { servername }),
     allowHalfOpen: true,
     pskCallback: () => ({ psk, identity: key.id }),
     // A server without the key could send a certificate instead.

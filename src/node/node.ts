@@ -10,6 +10,7 @@ import type { NodeCode } from '../member/release-follower.ts'
 import { wasReleasedBy } from '../store/released.ts'
 import type { Peers } from '../wire/peers.ts'
 import type { DrainReport, NodeStatusInfo } from '../wire/rpc.ts'
+import { commandFailures, commandNotes, isStarting } from './commands/command-notes.ts'
 import type { NodeDeps, NodeInit } from './init.ts'
 import { recoveryFiles } from './ownership/recovery.ts'
 import { type NodeParts, nodeParts } from './parts.ts'
@@ -84,6 +85,7 @@ export class Node {
       await gossip.start()
       await joiner?.start()
       await this.#init.entersStore(() => lease.start())
+      parts.copies.start()
       await Promise.all([children.start(), peers.rehearse(this.id)])
     } catch (error) {
       await this.#end()
@@ -133,7 +135,8 @@ export class Node {
     } else await parts.gossip.leave()
     let isStopping = true
     if (this.#stopMs !== undefined) void parts.runningWork.hurryStop(this.#stopMs, () => isStopping)
-    await Promise.all([parts.children.stop(planned), parts.jobs.stop()])
+    const copiesEnded = parts.copies.end(true).then(() => parts.relay.close())
+    await Promise.all([parts.children.stop(planned), parts.jobs.stop(), copiesEnded])
     isStopping = false
     await Promise.all([parts.lease.stop(), planned && parts.gossip.leave()])
     await this.#rpc.stop()
@@ -164,6 +167,7 @@ export class Node {
     this.#config = { ...config, classes }
     children.declare(this.#config)
     scheduled.set(classes)
+    this.#parts.copies.round()
   }
 
   /** Reads what belongs to the code on disk, before a deploy. */
@@ -185,19 +189,19 @@ export class Node {
     const { clock } = this.#deps.world
     const commandMs = clock.nowMs()
     const cutBefore = runningWork.cut
-    const report = await this.#moveOff()
-    const movedMs = clock.nowMs()
+    const [report, commands] = await Promise.all([this.#moveOff(), this.#parts.copies.drain()])
     const isWanted = (): boolean => admission.draining
     const isBlocked =
       report.left.length === 0 &&
       (await runningWork.finish({ commandMs, isEmpty: !this.isAlone, isWanted })).isBlocked
-    const ms = report.ms + Math.round(clock.nowMs() - movedMs)
+    const ms = Math.round(clock.nowMs() - commandMs)
     const mayFinish = finishTime.endOf(commandMs) !== undefined
     const responses = mayFinish ? 0 : await runningWork.count()
     const cut = runningWork.cut - cutBefore
     return {
       ...report,
       ms,
+      ...(commands.length > 0 && { commands }),
       ...(responses > 0 && { responses }),
       ...(cut > 0 && { cut }),
       ...(cut > 0 && mayFinish && { hasTimedOut: true }),
@@ -208,9 +212,10 @@ export class Node {
 
   /** Before a planned stop: moves the workers away, and waits for running responses while the node still serves. */
   async prepareStop(): Promise<void> {
-    const { open, waits, runningWork } = this.#parts
+    const { open, waits, runningWork, copies } = this.#parts
     const commandMs = this.#deps.world.clock.nowMs()
     this.#stopMs = commandMs
+    copies.leave()
     if (!this.isAlone) {
       const moving = this.#moveOff().then(() => true)
       for (let spentMs = 0; spentMs < STOP_DRAIN_MS; spentMs += waits.isWaiting ? 0 : STOP_CHECK_MS)
@@ -218,6 +223,7 @@ export class Node {
     }
     const isEmpty = !this.isAlone && open.count === 0
     await runningWork.finish({ commandMs, isEmpty, isWanted: () => true })
+    await copies.end(false)
   }
 
   async #moveOff(): Promise<DrainReport> {
@@ -246,7 +252,8 @@ export class Node {
 
   /** Whether the node is ready, and notes for the operator. */
   status(): NodeStatusInfo {
-    const { lease, writeTest, children, jobs, watch, deploy, admission } = this.#parts
+    const { lease, writeTest, children, jobs, watch, deploy, admission, copies } = this.#parts
+    const codeWarnings = [...deploy.warnings, ...commandFailures(copies)]
     const waitsFor = this.#init.waitsFor()
     const minority = admission.minorityNote()
     const otherStore = waitsFor === undefined ? this.#deps.storeCheck?.note : undefined
@@ -261,6 +268,7 @@ export class Node {
         lease.trouble === undefined &&
         writeTest.refusal === undefined &&
         children.notes.length === 0 &&
+        !isStarting(copies) &&
         (watch.note === undefined || children.hosts.hasRespondingSibling) &&
         minority === undefined &&
         otherStore === undefined &&
@@ -273,6 +281,7 @@ export class Node {
         writeTest.refusal && `the store takes no new data: ${writeTest.refusal}`,
         ...children.notes,
         ...children.unloaded,
+        ...commandNotes(copies, this.#config),
         watch.note,
         this.#parts.memory.note,
         this.#parts.scaler.note,
@@ -291,16 +300,21 @@ export class Node {
       ...(admission.draining && this.#isDrainedForRestart && { isDrainedForRestart: true }),
       ...(commitMs !== undefined && { commitMs }),
       ...(oldSnapshot && { oldSnapshot }),
-      ...(deploy.warnings.length > 0 && { codeWarnings: deploy.warnings }),
+      ...(codeWarnings.length > 0 && { codeWarnings }),
       ...(lease.trouble !== undefined && { storeOutage: this.#parts.outage.status }),
       ...(deploy.waiting !== undefined && { waitingDeploy: deploy.waiting }),
-      processes: [...this.#parts.oldProcesses.describe(children.infos), ...jobs.infos],
+      processes: [
+        ...this.#parts.oldProcesses.describe(children.infos),
+        ...jobs.infos,
+        ...this.#parts.relay.infos,
+      ],
+      ...(copies.infos.length > 0 && { copies: copies.infos }),
     })
   }
 
   /** Why the code of this node has not loaded. Empty: it has. */
-  checkCode(): Promise<string[]> {
-    return this.#parts.children.checkCode()
+  async checkCode(): Promise<string[]> {
+    return [...(await this.#parts.children.checkCode()), ...commandFailures(this.#parts.copies)]
   }
 
   /** The pushed releases that its processes run. */
@@ -322,7 +336,10 @@ export class Node {
         this.#parts.trials.cancel()
         deploy.giveWay()
       },
-      jobFolders: jobs.workingDirectories,
+      jobFolders: [
+        ...jobs.workingDirectories,
+        ...this.#parts.copies.all.map(({ config }) => config.cwd),
+      ],
     }
   }
 

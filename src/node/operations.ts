@@ -80,10 +80,10 @@ const FUNCTIONS: NodeFunctions = {
     children.hosts.tellAll('deadline', order)
     return {}
   },
-  responses: async ({ node, runningWork, oldProcesses, slowTurns, config }) => [
+  responses: async ({ node, runningWork, oldProcesses, copies, slowTurns, config }) => [
     {
       node: node.id,
-      finishing: await runningWork.count({ isOld: true }),
+      finishing: (await runningWork.count({ isOld: true })) + copies.finishing.responses,
       cut: runningWork.cut,
       aborted: slowTurns.aborted,
       finishTimeoutMs: config().finishTimeoutMs ?? GRACE_MS,

@@ -4,7 +4,7 @@ import { rendezvous } from '../base/rendezvous.ts'
 import { WARM_UP_MS_MAX, warmsUp } from '../base/warm-up.ts'
 import { hasStandby, longestTurnMs, mayStandBy } from '../config/classes.ts'
 import type { Config } from '../config/schema.ts'
-import { portsOf } from '../config/text/places.ts'
+import { bindOf, portsOf } from '../config/text/places.ts'
 import { ForcedOut } from '../gossip/forced-out.ts'
 import type { KnownMember } from '../gossip/types.ts'
 import { listKeys } from '../host/calls/key-lists.ts'
@@ -12,6 +12,8 @@ import type { StoreTrouble } from '../store/store.ts'
 import type { SlowTurns } from '../wire/slow-turns.ts'
 import type { Tally } from '../wire/trial.ts'
 import { Admission } from './admission.ts'
+import { Copies } from './commands/copies.ts'
+import { RelayProcess } from './commands/relay-process.ts'
 import { Deploy } from './deploy/deploy.ts'
 import { FailedTurns } from './deploy/failed-turns.ts'
 import { SlowTurnHistory } from './deploy/hanging.ts'
@@ -181,7 +183,20 @@ export function nodeParts(
       storeTrouble: onStoreTrouble,
     },
   )
-  member.onTokens = () => children.setTokens(tokens.current)
+  const relay = new RelayProcess({
+    log,
+    world,
+    setup: () => ({
+      node,
+      logLevel: log.level,
+      place: { host: bindOf(entry), ports: portsOf(entry.ports) },
+      tokens: tokens.current,
+    }),
+    onPrinted: (lines) => printed.add(lines),
+  })
+  member.onTokens = async () => {
+    await Promise.all([children.setTokens(tokens.current), relay.setTokens(tokens.current)])
+  }
   const { hosts, pools } = children
   const { clock } = world
   const finishTime = new FinishTime(clock, () => config().finishTimeoutMs)
@@ -191,8 +206,27 @@ export function nodeParts(
     finishTime,
     isPressed: () => memory.note !== undefined || sickLeave.isOut || admission.stopping,
   })
+  const copies: Copies = new Copies(
+    {
+      runner: relay,
+      finishTime,
+      clock,
+      log,
+      onTurns: (generation, tallies) => trials.addTurns(generation, tallies),
+      onCut: (count, why) => runningWork.onCut(count, why),
+    },
+    {
+      node,
+      isDev: init.isDev,
+      config,
+      standing: () => {
+        if (admission.draining) return 'drained'
+        return admission.cordoned || sickLeave.isOut ? 'shunned' : 'good'
+      },
+    },
+  )
   const runningWork: RunningWork = new RunningWork(
-    { node, hosts, pools, waits, log, clock, finishTime },
+    { node, hosts, pools, copies, waits, log, clock, finishTime },
     init.cutResponses ?? 0,
   )
   const isMemoryShort = (): boolean => memory.isMachineFull
@@ -439,7 +473,7 @@ export function nodeParts(
         connections: await store.connectionRoom?.(storeConnectionsOf(hosts.max)),
         memory: memory.machine,
         ports: portsOf(entry.ports),
-        listening: { all: children.infos.length, shared: hosts.ports.length },
+        listening: { all: children.infos.length + relay.infos.length, shared: hosts.ports.length },
       }),
     },
   )
@@ -448,6 +482,7 @@ export function nodeParts(
     {
       hosts,
       pools,
+      copies,
       images,
       open,
       mover,
@@ -471,7 +506,13 @@ export function nodeParts(
   )
   const trials: Trials = new Trials(
     { hosts, pools, open, mover, releases, slowTurns, deploy, peers, log, world },
-    { node, config, readFiles, hasStoreTrouble, isWaiting: () => waits.isWaiting },
+    {
+      node,
+      config,
+      readFiles,
+      hasStoreTrouble,
+      isWaiting: () => waits.isWaiting || copies.isWaiting,
+    },
   )
   const balancer = new Balancer(
     { placer, gate, mover, hosts, affinities, world },
@@ -543,6 +584,8 @@ export function nodeParts(
     placer,
     open,
     children,
+    copies,
+    relay,
     storeCheck,
     lease,
     leaseHeartbeat,

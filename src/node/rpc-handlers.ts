@@ -45,6 +45,7 @@ export function rpcHandlers(deps: CallDeps): RpcHandlers {
       deps.releases.keep(workerId(params))
       return {}
     },
+    copies: (question) => deps.copies.answer(question),
     hanging: async () => deps.deploy.evidence,
     printed: async (params) => deps.printed.find(params),
     frontnotes: async ({ known }) => {

@@ -213,7 +213,8 @@ export interface UpstreamMember {
   readonly weight: number
   readonly upstream: {
     readonly id: string
-    readonly address: { readonly url: string }
+    /** `copy`: see `ListedCopy`. */
+    readonly address: { readonly url: string; readonly copy?: { readonly seat: string } }
     isDrained(nowMs: number): boolean
   }
 }

@@ -11,6 +11,7 @@ export interface PrintedLine {
   /** `class/key`. Only the class, for code that ran when its module was loaded. */
   readonly worker?: string | undefined
   readonly task?: string | undefined
+  readonly command?: string | undefined
   /** Id of the request that was being handled. */
   readonly requestId?: string | undefined
   readonly text: string

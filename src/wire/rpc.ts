@@ -7,6 +7,7 @@ import type { WorkerId } from '../base/identity.ts'
 import type { LimitCount } from '../base/limits.ts'
 import type { JoinedNode } from '../gossip/types.ts'
 import type { Caution, Decision } from '../placement/types.ts'
+import type { CopiesQuestion, CopyInfo, CopyList } from './copies.ts'
 import type { ChangedNotes, KnownNotes, NoteChange } from './front-notes.ts'
 import type { JobInfo, JobUsage } from './job.ts'
 import type { PrintedLine, PrintedQuery } from './printed.ts'
@@ -221,6 +222,8 @@ export interface DrainReport {
   readonly left: readonly StayedWorker[]
   /** Ids of the jobs that still run there. */
   readonly jobs: readonly string[]
+  /** Commands that no other node serves. They still run there, and will be down while the node is stopped. */
+  readonly commands?: readonly string[]
   /** Without `finishTimeoutMs`: long responses that still run there. Absent: none. */
   readonly responses?: number
   /** Responses that were cut during the drain. Absent: none. */
@@ -363,6 +366,8 @@ export interface Rpc {
   jobusage: { params: Record<string, never>; result: readonly JobUsage[] }
   /** A node in a trial: the order of its leader. No report: the node takes no part in that trial. */
   trialround: { params: TrialOrder; result: { readonly report?: NodeReport } }
+  /** Any node: the copies of its commands. Nodes of 0.8.0 lack the call. */
+  copies: { params: CopiesQuestion; result: CopyList }
   /** Any node: what its rollback or undo has found. Nodes of 0.8.0 lack the call. */
   hanging: { params: Record<string, never>; result: readonly ClassEvidence[] }
   /** The node's own view, for `aries status`. */
@@ -371,8 +376,8 @@ export interface Rpc {
 
 /** A process of a node. */
 export interface ProcessInfo {
-  /** `spare`: an idle host process that replaces one that dies. `keeper`: runs the node's jobs. */
-  readonly role: 'pool' | 'host' | 'spare' | 'keeper'
+  /** `spare`: an idle host process that replaces one that dies. `keeper`: runs the node's jobs. `relay`: runs its commands. */
+  readonly role: 'pool' | 'host' | 'spare' | 'keeper' | 'relay'
   readonly pid: number
   /** 0 while it is not listening. */
   readonly port: number
@@ -446,6 +451,8 @@ export interface NodeStatusInfo {
     readonly workers: 'reading' | 'paused' | 'closed'
   }
   readonly processes: readonly ProcessInfo[]
+  /** The copies of a node's commands. Absent: it has none. */
+  readonly copies?: readonly CopyInfo[]
   /** What carries the connections of a front. */
   readonly sockets?: 'node' | 'io_uring'
   /**

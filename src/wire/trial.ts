@@ -34,6 +34,9 @@ export interface TurnTotals {
   overdueEnded?: number
 }
 
+/** A turn that has run for this long is counted at once, and again when it ends: it may never end. */
+export const OVERDUE_MS = 1_000
+
 const BUCKET_MAX = 13
 
 /** Bucket 0 ends at 8 ms, and each further bucket at twice the time. */
@@ -271,4 +274,6 @@ export interface ReleaseFacts {
   readonly applications?: readonly string[]
   /** Classes and tasks that the old release lacks. Absent: the node runs 0.7.0. */
   readonly added?: readonly string[]
+  /** Commands, which count as tasks, whose old copies do not run beside the new ones. Absent before 0.9.0. */
+  readonly stoppingFirst?: readonly string[]
 }

@@ -1,4 +1,5 @@
 /** What a node does with its host processes and their output. */
+
 import { pino } from 'pino'
 import t, { type Test } from 'tap'
 import type { WorkerId } from '../../src/base/identity.ts'
@@ -11,6 +12,7 @@ import { HostWatch } from '../../src/node/processes/host-watch.ts'
 import { IsolatedHosts } from '../../src/node/processes/isolated-hosts.ts'
 import { OpenWorkers } from '../../src/node/processes/open-workers.ts'
 import type { PrintedLine } from '../../src/wire/printed.ts'
+import { noCopies } from '../helpers/no-copies.ts'
 
 const ROUND_MS = 100
 
@@ -165,6 +167,7 @@ t.test('a deploy gets a new generation while no process runs, as in `aries dev`'
     member: { announce() {} },
     failedTurns: { begins() {} },
     slowTurns: { begins() {} },
+    copies: noCopies(),
     open: new OpenWorkers(),
     world: realWorld,
     log: pino({ level: 'silent' }),

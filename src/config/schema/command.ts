@@ -79,4 +79,6 @@ export interface CommandConfig extends Omit<CommandSettings, 'pin'> {
   readonly pin: readonly string[] | undefined
   /** Absolute path of the top of the project or release. */
   readonly cwd: string
+  /** The release on trial lacks the command, but fronts still send to it. */
+  readonly isRemoved?: boolean
 }

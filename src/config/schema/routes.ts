@@ -1,13 +1,15 @@
 /** Routes: conditions on requests, and what happens to those that match. */
+
 import { domainToASCII } from 'node:url'
 import { z } from 'zod'
 import { parseAddress } from '../../base/address.ts'
 import { isWorkerKey, KEY_BYTES_MAX } from '../../base/identity.ts'
 import { METHODS } from '../../base/node-http.ts'
 import { OWN_HEADERS, TOKEN } from '../../route/headers.ts'
+import { routeCommandKeys } from './command.ts'
 import { filesTerms } from './files.ts'
 import { optionKeys } from './option-keys.ts'
-import { backendKeys, backendName } from './upstreams.ts'
+import { backendKeys, backendName, copyKeys } from './upstreams.ts'
 import {
   asciiHost,
   fieldName,
@@ -271,4 +273,9 @@ export const routeSchema = z.union([
       ...forwarding,
     })
     .describe('Serves one file for all paths of the route.'),
+  z
+    .strictObject({ ...routeBase, ...routeCommandKeys, ...copyKeys, ...proxying })
+    .describe(
+      'Forwards requests to a program, of which each node runs one copy. An entry of `backends` has further settings.',
+    ),
 ])

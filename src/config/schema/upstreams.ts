@@ -1,5 +1,7 @@
 /** A backend: a group of servers for routes or TCP listeners. */
+
 import { z } from 'zod'
+import { commandSchema } from './command.ts'
 import { ownHealthSchema, routeOutliersSchema } from './health.ts'
 import { optionKeys } from './option-keys.ts'
 import { fraction, integer, label, proxyVersion, upstreamTls, weight } from './values.ts'
@@ -110,8 +112,28 @@ export const backendSchema = z.strictObject(backendKeys)
 
 export type BackendSettings = z.output<typeof backendSchema>
 
+/** The keys of a backend that also apply to the copies of a command. */
+export const copyKeys = {
+  ...backendSchema.omit({ upstreams: true, activeStandby: true }).shape,
+  capacity: integer(1, 1_000_000)
+    .optional()
+    .describe(
+      'Maximum requests in flight, or TCP connections, at each copy, from one front. Further requests wait at the front. Default: no limit.',
+    ),
+}
+
+export const commandBackendSchema = z.strictObject({ ...commandSchema.shape, ...copyKeys })
+
+export type CommandBackendSettings = z.output<typeof commandBackendSchema>
+
 export const backendsSchema = z
-  .record(label, backendSchema)
+  .record(
+    label,
+    z.union([
+      backendSchema.describe('Servers that Aries does not manage.'),
+      commandBackendSchema.describe('A program that the nodes run.'),
+    ]),
+  )
   .optional()
   .describe(
     'Groups of servers by name, for the `backend` of routes and TCP listeners. A server that two backends check differently is listed twice, with names like `tcp://10.0.0.5:5432#primary`.',

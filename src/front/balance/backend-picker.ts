@@ -1,6 +1,8 @@
 import type { AriesError } from '../../base/errors.ts'
 import { FULL, NO_TARGET } from '../../placement/request-chooser.ts'
 import type { Affinity } from '../../route/step.ts'
+import type { CopyClient, CopyUse } from '../copies/copy-use.ts'
+import type { CopyWait } from '../copies/copy-wait.ts'
 import type { RouteMeter } from '../metrics/meters.ts'
 import type { AttemptFailure, PickerOwner } from '../plan/plan.ts'
 import type { Target } from '../plan/target.ts'
@@ -8,8 +10,12 @@ import type { ServerClient, Upstream, Upstreams } from '../upstreams/upstreams.t
 import { type Balance, BalancedPicker, type Candidate } from './balanced.ts'
 import type { UpstreamGroup } from './upstream-group.ts'
 
+/** How long a request waits while its command has no copy. A node soon explains why a copy refuses connections. */
+const COPY_WAIT_MS = { awaited: 60_000, unexplained: 2_000 }
+
 export interface UpstreamBalance extends Balance {
   readonly upstreams: Upstreams
+  readonly copyWait: CopyWait
   readonly onFailed: (upstream: Upstream, why?: string) => void
 }
 
@@ -23,7 +29,7 @@ export interface BoundGroup {
 /** Chooses the server of a backend for a request or a TCP connection. */
 export abstract class BackendPicker<Bound extends BoundGroup>
   extends BalancedPicker
-  implements ServerClient
+  implements ServerClient, CopyClient
 {
   protected readonly balance: UpstreamBalance
   protected readonly bound: Bound
@@ -35,6 +41,10 @@ export abstract class BackendPicker<Bound extends BoundGroup>
   upstream: Upstream | undefined
   /** The clients of that server, while this is one of them. */
   #clients: Set<ServerClient> | undefined
+  /** Set while it has an attempt at the copy of a command. */
+  #use: CopyUse | undefined
+  /** Set while it waits for a copy. */
+  #retry: (() => boolean) | undefined
   #draw: number | undefined
   backendName: string | undefined
 
@@ -61,6 +71,52 @@ export abstract class BackendPicker<Bound extends BoundGroup>
   override pick(failure?: AttemptFailure): Target | Promise<Target> {
     this.#clients?.delete(this)
     return super.pick(failure)
+  }
+
+  protected override get expectsTarget(): boolean {
+    return this.bound.group.copyLack === 'awaited'
+  }
+
+  get isEndless(): boolean {
+    return this.owner?.isEndless === true
+  }
+
+  dismiss(): void {
+    this.owner?.dismiss?.()
+  }
+
+  broken(): void {
+    this.#use?.broken()
+  }
+
+  protected override onAttemptEnded(): void {
+    this.#use?.end(this)
+    this.#use = undefined
+  }
+
+  /** A request that no copy has begun waits while its command restarts. */
+  protected override noTarget(slot: number, failure: AttemptFailure | undefined): Promise<Target> {
+    const { group } = this.bound
+    const isUnsent = failure === undefined || failure.phase === 'connect'
+    const isExpected = group.copyLack === 'awaited' || (group.copyLack && group.members.length > 0)
+    if (slot !== NO_TARGET || !isUnsent || !isExpected) return super.noTarget(slot, failure)
+    const { promise, resolve, reject } = Promise.withResolvers<Target>()
+    const sinceMs = performance.now()
+    const retry = (): boolean => {
+      const lack = this.bound.group.copyLack
+      if (lack !== undefined && performance.now() - sinceMs < COPY_WAIT_MS[lack]) return false
+      try {
+        this.forgetTried()
+        resolve(lack === undefined ? this.pick() : super.noTarget(slot, failure))
+      } catch (thrown) {
+        reject(thrown)
+      }
+      return true
+    }
+    this.balance.copyWait.join(retry)
+    this.#retry = retry
+    this.recording?.waits()
+    return promise
   }
 
   protected choose(nowMs: number): number {
@@ -94,6 +150,8 @@ export abstract class BackendPicker<Bound extends BoundGroup>
     this.slot = slot
     this.upstream = this.balance.upstreams.bySlot(slot)
     this.upstream?.begin()
+    this.#use = this.upstream?.use
+    this.#use?.begin(this)
     // A tunnel may outlive the reload that sets `closeWhenDown`.
     if (closesWhenDown || this.tunnel) this.#clients = this.upstream?.clients.add(this)
     return this.upstream?.target(forwarder)
@@ -101,6 +159,7 @@ export abstract class BackendPicker<Bound extends BoundGroup>
 
   protected override onStatus(slot: number, status: number): void {
     const { counted } = this.balance.upstreams
+    this.#use?.answered(this, status)
     if (status === 0) counted.unanswered(slot)
     else counted.answered(slot, status)
     if (this.upstream?.health === 'ailing')
@@ -114,6 +173,8 @@ export abstract class BackendPicker<Bound extends BoundGroup>
   }
 
   protected get noneMessage(): string {
+    if (this.bound.group.isOfCommand)
+      return 'no copy of the command is ready; `aries status` says why'
     return this.bound.group.members.length === 0
       ? 'the names of the upstreams do not resolve; check their spelling and DNS'
       : 'the route has no upstream that takes new clients; `aries upstreams` shows their state'
@@ -121,6 +182,7 @@ export abstract class BackendPicker<Bound extends BoundGroup>
 
   override resign(failure?: AttemptFailure): void {
     super.resign(failure)
+    if (this.#retry !== undefined) this.balance.copyWait.leave(this.#retry)
     this.#clients?.delete(this)
     this.upstream?.end()
     this.upstream = undefined

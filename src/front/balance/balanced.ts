@@ -116,6 +116,7 @@ export abstract class BalancedPicker implements Picker, BalancedRequest {
   protected abstract candidates(): readonly Candidate[]
   /** Called with the status of an attempt at that slot; 0 when there was no response. */
   protected onStatus?(slot: number, status: number): void
+  protected onAttemptEnded?(): void
   /** No connection could be made to the target in that slot. */
   protected abstract unreachable(slot: number, error: AriesError): void
   protected abstract get noneMessage(): string
@@ -129,6 +130,11 @@ export abstract class BalancedPicker implements Picker, BalancedRequest {
 
   get tried(): ReadonlySet<number> | undefined {
     return this.#tried
+  }
+
+  /** Whether a queued request stays although no target is left. */
+  protected get expectsTarget(): boolean {
+    return false
   }
 
   get awaitsSlot(): boolean {
@@ -326,7 +332,7 @@ export abstract class BalancedPicker implements Picker, BalancedRequest {
   #takeFromQueue(failure: AttemptFailure | undefined): Target | undefined {
     const slot = this.#choose()
     if (slot >= 0) return this.#send(slot)
-    if (slot !== FULL) {
+    if (slot !== FULL && !this.expectsTarget) {
       this.#leaveQueue(this.#waiting!)
       throw this.#noTargetError(slot, failure)
     }
@@ -415,6 +421,7 @@ export abstract class BalancedPicker implements Picker, BalancedRequest {
     }
     if (!this.#hasReleased) this.#balance.capacities?.release(this.#slot)
     this.#slot = NO_SLOT
+    this.onAttemptEnded?.()
     if (queues.areInUse) queues.advance()
   }
 }

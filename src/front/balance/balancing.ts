@@ -3,6 +3,7 @@ import type { Random } from '../../base/world.ts'
 import type { ConfigFile } from '../../config/schema.ts'
 import { RequestChooser } from '../../placement/request-chooser.ts'
 import type { Priority } from '../../route/step.ts'
+import { CopyWait } from '../copies/copy-wait.ts'
 import type { Meters } from '../metrics/meters.ts'
 import type { ShardStats } from '../metrics/metrics.ts'
 import type { CompiledBackend } from '../upstreams/addresses.ts'
@@ -107,6 +108,7 @@ export class Balancing {
       chooser: perUpstream,
       capacities,
       upstreams: this.upstreams,
+      copyWait: new CopyWait(),
       onFailed: ({ id }, why) => {
         this.upstreams.setHealth(id, 'unhealthy')
         deps.onUpstreamFailed(id, why)

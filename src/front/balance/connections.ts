@@ -19,6 +19,7 @@ export class ConnectionPicker extends BackendPicker<BoundGroup> {
 
   /** A server that drops its clients without a byte has the fewest connections, and would get all new ones. */
   onDropped(): void {
+    this.broken()
     this.balance.chooser.failed(this.slot, this, performance.now())
   }
 

@@ -56,7 +56,7 @@ interface GroupMember {
 interface UpstreamGroupDeps {
   readonly chooser: RequestChooser
   readonly random: Random
-  readonly upstreams: Pick<Upstreams, 'of' | 'epoch' | 'isLookedUp'>
+  readonly upstreams: Pick<Upstreams, 'of' | 'epoch' | 'isLookedUp' | 'awaitsCopy'>
   readonly queue: WaitQueue
 }
 
@@ -75,6 +75,8 @@ export interface UpstreamGroupInit
 export class UpstreamGroup {
   readonly name: string | undefined
   readonly closesWhenDown: boolean
+  /** The upstream of its command. Undefined: it has none. */
+  readonly #commandUrl: string | undefined
   readonly #hasStandbys: boolean
   /** With `activeStandby`: the server that gets all clients. */
   #active: GroupMember | undefined
@@ -116,6 +118,7 @@ export class UpstreamGroup {
     this.forwarder = init.forwarder
     this.#panicBelow = init.panicBelow
     this.#items = init.items
+    this.#commandUrl = init.items[0]?.upstreams.find(({ isCommand }) => isCommand)?.url
     this.name = init.backendName
     this.closesWhenDown = init.closeWhenDown === true
     this.#hasStandbys = init.activeStandby === true
@@ -125,6 +128,18 @@ export class UpstreamGroup {
   get members(): readonly GroupMember[] {
     if (this.#membersEpoch !== this.#upstreams.epoch) this.#refreshMembers()
     return this.#members
+  }
+
+  /** Why a request cannot be sent to a copy of its command. `awaited`: the nodes expect one. Undefined: it can, or there is no command. */
+  get copyLack(): 'awaited' | 'unexplained' | undefined {
+    const url = this.#commandUrl
+    if (url === undefined || this.members.some(({ upstream }) => upstream.health !== 'unhealthy'))
+      return undefined
+    return this.#upstreams.awaitsCopy(url) ? 'awaited' : 'unexplained'
+  }
+
+  get isOfCommand(): boolean {
+    return this.#commandUrl !== undefined
   }
 
   /**
@@ -274,12 +289,16 @@ export class UpstreamGroup {
     this.#membersEpoch = this.#upstreams.epoch
     const entries = this.#items.flatMap((item) => {
       const members = this.#membersOf(item)
+      if (this.isOfCommand) return copyEntries(members)
       // Where SRV records weigh the servers, latency must not choose among them: each is an entry.
       return members.some(isWeighed) ? members.map((member) => [member]) : [members]
     })
     const all = entries.flat()
     this.#hasCapacity = all.some(({ upstream }) => upstream.address.capacity !== undefined)
-    const hasWeights = this.#items.some(({ weight }) => weight !== undefined) || all.some(isWeighed)
+    const hasWeights =
+      this.isOfCommand ||
+      this.#items.some(({ weight }) => weight !== undefined) ||
+      all.some(isWeighed)
     this.#members = hasWeights ? all : all.map((member) => ({ ...member, weight: 1 }))
     this.#entries = hasWeights ? entries : [this.#members]
     const urls = this.#items.flatMap((item) => item.upstreams.map(({ url }) => url))
@@ -456,6 +475,16 @@ export class UpstreamGroup {
   #healthyFraction(members: readonly GroupMember[]): number {
     return members.filter(({ slot }) => this.chooser.isHealthy(slot)).length / members.length
   }
+}
+
+/** The copies with the old code and those with the code on trial. A copy without a share is a backup. */
+function copyEntries(members: readonly GroupMember[]): GroupMember[][] {
+  const open = members.flatMap((member) => {
+    const { weight, isClosing } = member.upstream.address.copy!
+    if (isClosing) return []
+    return weight > 0 ? { ...member, weight } : { ...member, weight: 1, priority: BACKUP_PRIORITY }
+  })
+  return [...Map.groupBy(open, ({ upstream }) => upstream.address.copy!.isNew).values()]
 }
 
 /** Number of priorities that SRV records give the servers. */

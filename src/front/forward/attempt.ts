@@ -420,6 +420,7 @@ export class Attempt implements UpstreamUser, PoolWaiter {
   /** The response ended early: cuts the client's connection. */
   #abortResponse(why: string): void {
     this.target.meter?.unanswered()
+    this.picker.broken?.()
     this.#exchange.abort(why)
   }
 

@@ -237,6 +237,10 @@ export class Engine implements ClientTracker {
     this.#context.pools.targetDown(id)
   }
 
+  closeIdleOf(poolKey: string): void {
+    this.#context.pools.closeIdleOf(poolKey)
+  }
+
   /** That node is silent, and others can take its place. */
   targetSilent(id: string, silence: Silence): void {
     this.#context.pools.targetSilent(id, silence)

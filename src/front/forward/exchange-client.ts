@@ -1,5 +1,6 @@
 import type { Plan } from '../plan/plan.ts'
 import type { ParsedResponse } from '../plan/response-head.ts'
+import type { OpenTunnel } from './context.ts'
 import type { Peer } from './peer.ts'
 import type { ResponseWriter } from './replies.ts'
 import type { TunnelEnded } from './tunnel.ts'
@@ -23,5 +24,5 @@ export interface ExchangeClient {
   exchangeDone(isWhole: boolean): void
   take(take: Extract<Plan, { kind: 'take' }>['take']): void
   /** `response`: the 101 of the target. */
-  tunnel(response: ParsedResponse, link: UpstreamLink, ended: TunnelEnded): void
+  tunnel(response: ParsedResponse, link: UpstreamLink, ended: TunnelEnded): OpenTunnel
 }

@@ -23,7 +23,7 @@ import { NO_ROUTE } from '../plan/route-steps.ts'
 import type { BodyLimit, Target } from '../plan/target.ts'
 import { type ForwardTimes, timesWithin } from '../plan/time-limits.ts'
 import { Attempt, type AttemptHandler } from './attempt.ts'
-import type { EngineContext } from './context.ts'
+import type { EngineContext, OpenTunnel } from './context.ts'
 import { sendCopy } from './copy-attempt.ts'
 import type { ExchangeClient } from './exchange-client.ts'
 import {
@@ -88,6 +88,7 @@ export class Exchange implements AttemptHandler, FileHandler, StepExchange, Body
   #isOver = false
   /** The target's end of the tunnel that the exchange has become. */
   #tunnelEnd: UpstreamLink['stream'] | undefined
+  #webSocket: OpenTunnel | undefined
 
   constructor(engine: EngineContext, client: ExchangeClient, head: ClientRequest) {
     this.engine = engine
@@ -526,10 +527,11 @@ export class Exchange implements AttemptHandler, FileHandler, StepExchange, Body
     this.#edit(response)
     const { status } = response
     this.#tunnelEnd = link.stream
-    this.#client.tunnel(response, link, (bytesIn, bytesOut) => {
+    const tunnel = this.#client.tunnel(response, link, (bytesIn, bytesOut) => {
       meter?.attemptEnded()
       this.#close(status, undefined, bytesIn, bytesOut)
     })
+    if (response.fields.get('upgrade')?.toLowerCase() === 'websocket') this.#webSocket = tunnel
     this.#isOver = true
     // Many tunnels stay open for days. They keep in memory only what is logged at their end.
     this.#client = undefined!
@@ -640,6 +642,16 @@ export class Exchange implements AttemptHandler, FileHandler, StepExchange, Body
     this.#stop()
     this.endResponse('')
     return true
+  }
+
+  get isEndless(): boolean {
+    return this.#webSocket !== undefined || this.isEventStreamOfGet
+  }
+
+  /** Asks the client of a WebSocket or of an event stream to connect again. */
+  dismiss(): void {
+    if (this.#webSocket === undefined) this.endEventStream()
+    else this.#webSocket.dismiss()
   }
 
   /** Cuts the connection, whether the response has begun or not. */

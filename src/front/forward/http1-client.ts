@@ -121,7 +121,7 @@ export class Http1Connection
     }
   }
 
-  tunnel(response: ParsedResponse, link: UpstreamLink, ended: TunnelEnded): void {
+  tunnel(response: ParsedResponse, link: UpstreamLink, ended: TunnelEnded): Tunnel {
     const { times } = this.#exchange?.head ?? this.#engine
     this.writer.interim(response)
     this.flush()
@@ -133,7 +133,9 @@ export class Http1Connection
       times,
       protocol: response.fields.get('upgrade'),
     }
-    new Tunnel(this.#engine, init, ended).begin(fromClient, fromTarget)
+    const tunnel = new Tunnel(this.#engine, init, ended)
+    tunnel.begin(fromClient, fromTarget)
+    return tunnel
   }
 
   // Calls from the reader.

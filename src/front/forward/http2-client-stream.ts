@@ -197,7 +197,7 @@ export class ClientStream implements ExchangeClient, ResponseWriter, StreamHandl
     }
   }
 
-  tunnel(response: ParsedResponse, link: UpstreamLink, ended: TunnelEnded): void {
+  tunnel(response: ParsedResponse, link: UpstreamLink, ended: TunnelEnded): Tunnel {
     const stream = this.#stream
     const { method, fields, times } = this.#exchange!.head
     const isPlain = method === 'CONNECT'
@@ -219,6 +219,7 @@ export class ClientStream implements ExchangeClient, ResponseWriter, StreamHandl
     if (isAccepted) stream.respond(responseBlock(response, 200, this.#engine.nodePairs), false)
     tunnel.begin(undefined, isAccepted ? fromTarget : undefined)
     if (!isAccepted) tunnel.destroy()
+    return tunnel
   }
 
   #detach(writesHead: boolean): TunnelEnd {

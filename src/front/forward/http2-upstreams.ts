@@ -546,7 +546,9 @@ export class Http2Pool {
 
   targetDown(id: string): void {
     // Requests that are sent again may open new sessions.
-    const sessions = Array.from(this.#sessions).filter(({ target }) => target.id === id)
+    const sessions = Array.from(this.#sessions).filter(
+      ({ target }) => (target.node ?? target.id) === id,
+    )
     for (const session of sessions) session.targetDown()
   }
 

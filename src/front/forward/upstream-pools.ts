@@ -94,6 +94,11 @@ export class UpstreamPools {
     for (const pool of this.#all()) pool.targetDown(id)
   }
 
+  /** A server may wait for its idle connections before it exits. */
+  closeIdleOf(poolKey: string): void {
+    for (const pools of [this.#http1, this.#http2]) pools.get(poolKey)?.closeIdle()
+  }
+
   targetSilent(id: string, silence: Silence): void {
     for (const pool of this.#all()) pool.targetSilent?.(id, silence)
   }
@@ -278,7 +283,9 @@ class Http1Pool implements UpstreamPool, TargetPool {
   }
 
   targetDown(id: string): void {
-    const connections = Array.from(this.#open).filter((connection) => connection.target.id === id)
+    const connections = Array.from(this.#open).filter(
+      ({ target }) => (target.node ?? target.id) === id,
+    )
     for (const connection of connections) connection.targetDown()
   }
 

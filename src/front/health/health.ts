@@ -314,7 +314,8 @@ function tlsOf(
 }
 
 function connectsAlike(a: UpstreamAddress, b: UpstreamAddress): boolean {
-  return a.sendProxy === b.sendProxy && a.port === b.port && a.scheme === b.scheme
+  const isSameWay = isDeepStrictEqual([a.copy?.id, a.copy?.relay], [b.copy?.id, b.copy?.relay])
+  return a.sendProxy === b.sendProxy && a.port === b.port && a.scheme === b.scheme && isSameWay
 }
 
 /** Version 2 has a command for the proxy's own connections. Varnish refuses `UNKNOWN` of version 1. */
@@ -354,7 +355,7 @@ function dispatcherOf(address: UpstreamAddress, tls?: UpstreamTls): LateAgent | 
     const failed = (error: Error): void => done(error, null)
     socket.once('error', failed)
     socket.setTimeout(CONNECT_TIMEOUT_MS, () => socket.destroy(new Error('no connection')))
-    socket.once(secure ? 'secureConnect' : 'connect', () => {
+    socket.once('encrypted' in socket ? 'secureConnect' : 'connect', () => {
       socket.off('error', failed).setTimeout(0)
       done(null, socket)
     })

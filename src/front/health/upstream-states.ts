@@ -4,9 +4,11 @@ import { AriesError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
 import type { Port } from '../../base/port.ts'
 import type { TimerHandle, World } from '../../base/world.ts'
+import { commandIn } from '../../config/command-line.ts'
 import { positionOf } from '../../config/routes.ts'
 import type { Config } from '../../config/schema.ts'
 import type { TargetHealth } from '../../placement/request-chooser.ts'
+import { type KnownCopies, NO_COPIES } from '../copies/known-copies.ts'
 import type { Inheritance } from '../handover/handover.ts'
 import type { ListenerAddress } from '../listeners/listen.ts'
 import { backendsIn, namesOf, upstreamsOf } from '../routes/configured-upstreams.ts'
@@ -188,6 +190,7 @@ export class UpstreamStates {
   #inherited: InheritedStates | undefined
   #weights: readonly UpstreamWeight[] = []
   #timer: TimerHandle | undefined
+  copies = NO_COPIES
 
   constructor(deps: UpstreamStatesDeps, inherited?: InheritedStates) {
     const { log, world, dns = systemDns } = deps
@@ -225,6 +228,18 @@ export class UpstreamStates {
   /** The names that have servers. A front of release 0.2.0 cannot take over others. */
   get foundNames(): Names {
     return new Map([...this.names].filter(([, servers]) => servers.length > 0))
+  }
+
+  setCopies(copies: KnownCopies): void {
+    this.copies = copies
+    this.#deps.tellShards('copies', { copies })
+    if (this.#terms !== undefined) this.#apply(this.#terms)
+  }
+
+  /** The ids of the copies that fail their checks. */
+  unhealthyCopies(): Set<string> {
+    const failing = [...this.#servers.values()].filter(({ checkedWell }) => !checkedWell)
+    return new Set(failing.flatMap(({ address }) => address.copy?.id ?? []))
   }
 
   /** Replaces the set of upstreams. */
@@ -311,10 +326,10 @@ export class UpstreamStates {
     return [...this.#states].map(([url, state]) => this.#info(url, state))
   }
 
-  /** Where the servers of all upstreams listen, except for Unix sockets. */
+  /** Where the servers of all upstreams listen, except for Unix sockets and copies. */
   servers(): { host: string; port: number }[] {
-    return [...this.#servers.values()].flatMap(({ address: { host, ips, port } }) =>
-      port > 0 ? [{ host: ips?.[0] ?? host, port }] : [],
+    return [...this.#servers.values()].flatMap(({ address: { host, ips, port, copy } }) =>
+      port > 0 && !copy ? [{ host: ips?.[0] ?? host, port }] : [],
     )
   }
 
@@ -390,7 +405,7 @@ export class UpstreamStates {
     { addresses, groups, health, outliers, tls }: Terms,
     formers: FormerNames = new Map(),
   ): void {
-    const servers = serversOf(addresses, this.#names.found)
+    const servers = serversOf(addresses, this.#names.found, this.copies)
     const before = this.#servers
     this.#servers = new Map(
       Array.from(servers, ([id, address]) => [
@@ -486,6 +501,8 @@ export class UpstreamStates {
       ...state.info(url, nowMs, outMs.length === 0 ? 0 : Math.min(...outMs)),
       backends: this.#uses.of(url, (other) => this.#states.get(other)!.canBeActive),
     }
+    if (commandIn(url) !== undefined && state.servers.size === 0)
+      return { ...info, why: 'no copy is ready' }
     const nameFault = this.#names.faultOf(state.name ?? '')
     if (nameFault === undefined) return info
     const why = state.servers.size === 0 ? notFound(nameFault) : info.why

@@ -54,6 +54,9 @@ export type Refusal = 'not-begun' | 'failed'
 export interface PickerOwner {
   /** The backend closes the connections to the last target of `picker`: see `closeWhenDown`. */
   onServerDown(picker: Picker, target: Target): void
+  /** See `CopyClient`. Absent: the client is no request. */
+  readonly isEndless?: boolean
+  dismiss?(): void
 }
 
 export interface Picker {
@@ -91,6 +94,8 @@ export interface Picker {
   lasts?(): void
   /** The response is complete. `trailers`: lines, each with its CR LF. */
   ended?(trailers: string): void
+  /** The target has broken its response off. */
+  broken?(): void
   /** Edits the response that was `answered`, so that the client returns to its target. */
   bind?(answer: HeaderFields): void
   /**

@@ -24,6 +24,8 @@ export interface Target {
   readonly socketPath?: string
   /** The process of the node `id`. Undefined for an upstream. */
   readonly process?: 'host' | 'pool'
+  /** The node that runs the copy of a command. */
+  readonly node?: string | undefined
   /** Connects by TLS or the `http-proxy` forwarder. `first`: sent before all other data. */
   readonly connect?: (first?: Buffer) => Duplex
   /** Set if the target speaks HTTP/2: opens a connection for it. */

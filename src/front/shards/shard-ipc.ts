@@ -8,6 +8,7 @@ import type { Outcome } from '../../sickness/sampler.ts'
 import type { Challenge } from '../acme/challenge.ts'
 import type { NodeView } from '../balance/board.ts'
 import type { CountBuffers } from '../balance/shared-counts.ts'
+import type { KnownCopies } from '../copies/known-copies.ts'
 import type { Inheritance } from '../handover/handover.ts'
 import type { ListeningSocket } from '../listeners/inherited.ts'
 import type { ListenerAddress } from '../listeners/listen.ts'
@@ -70,6 +71,7 @@ export interface ShardSetup extends Pick<Inheritance, 'unhealthy' | 'draining'> 
   readonly nodes: readonly NodeView[]
   /** Addresses of the names of upstreams. */
   readonly names: Names
+  readonly copies?: KnownCopies | undefined
   readonly challenges: readonly Challenge[]
   readonly config: ShardConfig
   /** Listening sockets of the previous process, for this shard. */

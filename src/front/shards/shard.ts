@@ -30,6 +30,7 @@ import { NewWorkers } from '../balance/new-workers.ts'
 import { Nodes } from '../balance/nodes.ts'
 import { SharedCounts } from '../balance/shared-counts.ts'
 import type { WorkerBalance } from '../balance/worker.ts'
+import type { KnownCopies } from '../copies/known-copies.ts'
 import { Engine, LASTING_GRACE_MS } from '../forward/engine.ts'
 import { certificateFaultOf, identityHeaders } from '../listeners/client-auth.ts'
 import type { ListenerAddress } from '../listeners/listen.ts'
@@ -165,6 +166,7 @@ export class Shard {
     const table = new RouteTable(config.routes)
     this.#table = table
     this.#balancing.upstreams.setNames(setup.names)
+    if (setup.copies) this.#balancing.upstreams.setCopies(setup.copies)
     this.#balancing.upstreams.set(upstreamsOf(table, config.listeners), config.upstreamTls)
     this.#balancing.upstreams.setChecked(setup.checked)
     for (const url of setup.unhealthy) this.#balancing.upstreams.setHealth(url, 'unhealthy')
@@ -307,6 +309,13 @@ export class Shard {
       this.#balancing.upstreams.setNames(names)
       this.#balancing.cutClients()
     },
+    copies: ({ copies }: { copies: KnownCopies }) => {
+      this.#balancing.upstreams.setCopies(copies)
+      this.#balancing.upstreamBalance.queues.advance()
+    },
+    /** Also ends what would keep a closing copy from stopping. */
+    'copy-work': ({ ids }: { ids: readonly string[] }) =>
+      this.#balancing.upstreams.takeWork(ids, (id) => this.#engine.closeIdleOf(id)),
     gates: (news: GateNews) => this.#gates.receive(news),
     /** All running ACME challenges. */
     challenges: ({ challenges }: Pick<ShardSetup, 'challenges'>) => this.#setChallenges(challenges),

@@ -8,6 +8,7 @@ import { errorOf, Port } from '../../base/port.ts'
 import { SameThreadWorker, startThread } from '../../base/threads.ts'
 import type { TimerHandle, World } from '../../base/world.ts'
 import { RingResources } from '../../net/ring/ring-resources.ts'
+import type { CopyWork } from '../../wire/copies.ts'
 import type { ListeningSocket } from '../listeners/inherited.ts'
 import {
   addStats,
@@ -228,6 +229,11 @@ export class Shards {
   /** One call for each shard. */
   countAwaited(): Promise<{ streams: number; others: number }>[] {
     return Array.from(this.#handles.values(), ({ port }) => port.call('countAwaited'))
+  }
+
+  /** One call for each shard. */
+  copyWork(ids: readonly string[]): Promise<Record<string, CopyWork>>[] {
+    return Array.from(this.#handles.values(), ({ port }) => port.call('copy-work', { ids }))
   }
 
   /** The ports of the shards that run, and whether all do. */

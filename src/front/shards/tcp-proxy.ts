@@ -33,6 +33,7 @@ import type { Target } from '../plan/target.ts'
 import { connectTimeoutOf } from '../plan/time-limits.ts'
 import type { ConnectionOutcome } from '../telemetry/access-log.ts'
 import type { CompiledBackend } from '../upstreams/addresses.ts'
+import { connectClear } from '../upstreams/upstream-tls.ts'
 
 interface TcpDeps {
   readonly transport: Transport
@@ -227,7 +228,10 @@ export class TcpProxy {
   #connect(forwarding: Forwarding, target: Target): void {
     const { client, outcome, backend, picker } = forwarding
     const { address, meter } = picker.upstream!
-    const server = this.#deps.transport.connect({ ...address, lookup: target.lookup })
+    const isRelayed = address.copy?.relay !== undefined
+    const server: Connection = isRelayed
+      ? connectClear(address)
+      : this.#deps.transport.connect({ ...address, lookup: target.lookup })
     const version = backend.proxyVersions.get(target.id)
     const startedMs = performance.now()
     forwarding.server = server
@@ -246,7 +250,7 @@ export class TcpProxy {
       abandon()
     })
     client.once('close', abandon)
-    server.once('connect', () => {
+    server.once(isRelayed ? 'secureConnect' : 'connect', () => {
       connected = true
       picker.onConnected()
       meter.opened(performance.now() - startedMs)

@@ -1,4 +1,5 @@
 /** The servers behind the upstreams of a configuration. A host name may resolve to several servers. */
+
 import { isIP, type LookupFunction } from 'node:net'
 import { formatAddress, parseUpstream, type UpstreamUrl } from '../../base/address.ts'
 import { AriesError } from '../../base/errors.ts'
@@ -7,14 +8,19 @@ import { healthKind } from '../../config/health-kind.ts'
 import type { Backend } from '../../config/schema.ts'
 import { upstreamWords } from '../../config/text/address-words.ts'
 import type { ProxyVersion } from '../../net/proxy-protocol.ts'
+import { type CopyFacts, type KnownCopies, NO_COPIES } from '../copies/known-copies.ts'
 import type { ServiceRank, ServiceServer } from './services.ts'
 
-/** A server that Aries did not start. */
+/** A server that Aries did not start, or a copy of a command. */
 export interface UpstreamAddress extends UpstreamUrl {
   /** As written in the configuration. Logs and metrics use it as the name. */
   readonly url: string
   /** Addresses of one server behind the host name, see `Names`; undefined: `host` is an address. */
   readonly ips?: readonly string[]
+  /** Its servers are the copies of a command. */
+  readonly isCommand?: boolean
+  /** Set for one of those servers. */
+  readonly copy?: CopyFacts
   /** Priority and weight from its SRV record; undefined without one. */
   readonly rank?: ServiceRank
   /**
@@ -73,11 +79,17 @@ export function compileBackend(
   scheme: 'http' | 'tcp',
   ownerName: string,
 ): CompiledBackend {
-  const { backend, sticky, queue, closeWhenDown, activeStandby, panicBelow } = settings
+  const { backend, sticky, queue, closeWhenDown, activeStandby, panicBelow, program } = settings
+  const ofCommand = program && {
+    scheme: scheme === 'tcp' ? scheme : program.protocol,
+    host: 'localhost',
+    port: 0,
+    isCommand: true,
+  }
   const items = entriesOf(settings).map((entry): UpstreamItem => {
     const { weight, priority = 0, drain = false } = entry
     const upstreams = entry.urls.map((url) => ({
-      ...upstreamAddress(url, scheme),
+      ...(ofCommand ?? upstreamAddress(url, scheme)),
       url: serverName(settings, url),
       capacity: entry.capacity,
       inFlightMax: entry.inFlightMax,
@@ -129,7 +141,13 @@ export type Servers = readonly (readonly string[] | ServiceServer)[]
 const MORE_SERVERS_MAX = 1_024
 
 /** The DNS name of an upstream. Undefined if it has an address. */
-export function nameOf({ host, socketPath, service }: UpstreamAddress): string | undefined {
+export function nameOf({
+  host,
+  socketPath,
+  service,
+  isCommand,
+}: UpstreamAddress): string | undefined {
+  if (isCommand) return undefined
   return service ?? (socketPath === undefined && isIP(host) === 0 ? host : undefined)
 }
 
@@ -137,10 +155,18 @@ export function nameOf({ host, socketPath, service }: UpstreamAddress): string |
 export function serversOf(
   addresses: readonly UpstreamAddress[],
   names: Names,
+  copies: KnownCopies = NO_COPIES,
 ): Map<string, UpstreamAddress> {
   const servers = new Map<string, UpstreamAddress>()
   let room = MORE_SERVERS_MAX
   for (const address of addresses) {
+    if (address.isCommand) {
+      for (const one of copies.servers.get(address.url) ?? []) {
+        const server = { ...address, ...one }
+        servers.set(serverId(server), server)
+      }
+      continue
+    }
     const name = nameOf(address)
     if (name === undefined) {
       servers.set(serverId(address), address)
@@ -163,7 +189,8 @@ export function serverId(address: UpstreamAddress): string {
 }
 
 /** The address of a server behind a name, with its port if that is from an SRV record. */
-export function placeOf({ ips, port, rank }: UpstreamAddress): string | undefined {
+export function placeOf({ ips, port, rank, copy }: UpstreamAddress): string | undefined {
+  if (copy) return `${copy.node}:${port}`
   const ip = ips?.[0]
   return ip === undefined || rank === undefined ? ip : formatAddress(ip, port)
 }

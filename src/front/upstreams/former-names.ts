@@ -43,6 +43,15 @@ function usesIn(backends: readonly CompiledBackend[]) {
   )
 }
 
-function endpointOf({ scheme, host, port, socketPath, service }: UpstreamAddress): string {
+function endpointOf({
+  scheme,
+  host,
+  port,
+  socketPath,
+  service,
+  isCommand,
+  url,
+}: UpstreamAddress): string {
+  if (isCommand) return url
   return `${scheme} ${socketPath ?? service ?? plainHost(host)} ${port}`
 }

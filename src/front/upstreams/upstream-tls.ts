@@ -1,6 +1,8 @@
 /** Connections to upstreams, with and without TLS. */
+
 import { isIP, Socket } from 'node:net'
 import { connect, createSecureContext, type SecureContext, type TLSSocket } from 'node:tls'
+import { connectSecurely } from '../../net/member-tls.ts'
 import { lookupOf, type UpstreamAddress } from './addresses.ts'
 
 /** How the front verifies an upstream and authenticates to it. Certificates and keys are PEM. */
@@ -15,7 +17,7 @@ export interface UpstreamTls {
   readonly verify: boolean
 }
 
-type Endpoint = Pick<UpstreamAddress, 'host' | 'port' | 'socketPath' | 'ips'>
+type Endpoint = Pick<UpstreamAddress, 'host' | 'port' | 'socketPath' | 'ips' | 'copy'>
 
 /** Bytes to send before everything else, or a function that returns them when the socket has connected. */
 export type First = Buffer | ((socket: Socket) => Buffer)
@@ -25,12 +27,21 @@ function sendFirst(socket: Socket, first: First): void {
   else socket.prependOnceListener('connect', () => socket.write(first(socket)))
 }
 
-export function connectClear({ host, port, socketPath, ips }: Endpoint, first?: First): Socket {
-  const socket = new Socket().setNoDelay()
-  if (socketPath === undefined) socket.connect({ host, port, lookup: lookupOf(ips) })
-  else socket.connect(socketPath)
+/** The server gets plain bytes. The way to the relay of a copy is encrypted, and is open at `secureConnect`. */
+export function connectClear(endpoint: Endpoint, first?: First): Socket {
+  const { copy } = endpoint
+  const socket = copy?.relay
+    ? connectSecurely(copy.relay, copy.relay.key, copy.id)
+    : connectDirectly(endpoint)
   if (first !== undefined) sendFirst(socket, first)
   return socket
+}
+
+function connectDirectly({ host, port, socketPath, ips }: Endpoint): Socket {
+  const socket = new Socket().setNoDelay()
+  return socketPath === undefined
+    ? socket.connect({ host, port, lookup: lookupOf(ips) })
+    : socket.connect(socketPath)
 }
 
 const DEFAULT_TLS: UpstreamTls = { verify: true }

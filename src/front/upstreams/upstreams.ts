@@ -1,10 +1,14 @@
 /** The upstreams of one shard, with their health and its own requests in flight. */
+
 import { isDeepStrictEqual } from 'node:util'
 import { formatAddress } from '../../base/address.ts'
 import { AriesError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
 import { UPSTREAMS_MAX } from '../../config/backends.ts'
 import type { RequestChooser, TargetHealth } from '../../placement/request-chooser.ts'
+import type { CopyWork } from '../../wire/copies.ts'
+import { CopyUse } from '../copies/copy-use.ts'
+import { type KnownCopies, NO_COPIES } from '../copies/known-copies.ts'
 import type { Meters, TargetMeter } from '../metrics/meters.ts'
 import type { Target } from '../plan/target.ts'
 import {
@@ -50,6 +54,8 @@ export class Upstream {
   isUnresponsive = false
   /** Shared by all names of the server, because a reload may give it another. */
   clients = new Set<ServerClient>()
+  /** Set for the copy of a command. */
+  use: CopyUse | undefined
   /** When its recovery was last reported. */
   recoveredMs = Number.NEGATIVE_INFINITY
   /** `inFlight` at the last report. */
@@ -78,8 +84,8 @@ export class Upstream {
 
   /** The same for all names of the server. */
   get endpoint(): string {
-    const { socketPath, ips, host, port } = this.address
-    return socketPath ?? `${ips?.[0] ?? host} ${port}`
+    const { socketPath, ips, host, port, copy } = this.address
+    return copy?.id ?? socketPath ?? `${ips?.[0] ?? host} ${port}`
   }
 
   get healthy(): boolean {
@@ -152,10 +158,11 @@ let connectors = 0
 
 /** Returns the target for an upstream. `tls`: undefined for default verification. */
 export function targetOf(address: UpstreamAddress, tls?: UpstreamTls, meter?: TargetMeter): Target {
-  const { url, scheme, host, port, socketPath, ips, inFlightMax, connectionsMax, sendProxy } =
+  const { url, scheme, host, port, socketPath, ips, inFlightMax, connectionsMax, sendProxy, copy } =
     address
   const ip = ips?.[0]
-  const poolKey = socketPath ?? (ip === undefined ? `${host}:${port}` : `${host}:${port} ${ip}`)
+  const poolKey =
+    copy?.id ?? socketPath ?? (ip === undefined ? `${host}:${port}` : `${host}:${port} ${ip}`)
   const found = ips && { ip, lookup: lookupOf(ips) }
   const base = {
     id: url,
@@ -167,8 +174,10 @@ export function targetOf(address: UpstreamAddress, tls?: UpstreamTls, meter?: Ta
     connectionsMax,
     sendProxy,
     meter,
+    ...(copy && { node: copy.node }),
   }
   if (scheme === 'h2c') return { ...base, http2: (first) => connectClear(address, first) }
+  if (copy?.relay) return { ...base, connect: (first) => connectClear(address, first) }
   if (scheme !== 'https' && scheme !== 'h2') return { ...base, ...(socketPath && { socketPath }) }
   const connector = new TlsConnector(address, tls)
   return {
@@ -210,6 +219,9 @@ export class Upstreams {
   #renamed = new Map<string, string>()
   #tls: ReadonlyMap<string, UpstreamTls> = new Map()
   names: Names = new Map()
+  #copies = NO_COPIES
+  /** By the id of the copy. They outlive a route that is removed while it has responses. */
+  #uses = new Map<string, CopyUse>()
   /** By `serverId`. */
   #servers = new Map<string, Upstream>()
   #byUrl = new Map<string, readonly Upstream[]>()
@@ -316,10 +328,40 @@ export class Upstreams {
     this.#renew()
   }
 
+  /** The WebSockets of a copy that is gone are closed, because its machine may never end them. */
+  setCopies(copies: KnownCopies): void {
+    const before = this.#uses
+    const ids = [...copies.servers.values()].flat().map(({ copy }) => copy.id)
+    this.#uses = new Map(ids.map((id) => [id, before.get(id) ?? new CopyUse()]))
+    this.#copies = copies
+    this.#renew()
+    for (const [id, use] of before) if (!this.#uses.has(id)) use.dismissAll()
+  }
+
+  /** Counts the work at these copies. `onClosing`: gets each of them that takes no more requests. */
+  takeWork(ids: readonly string[], onClosing: (id: string) => void): Record<string, CopyWork> {
+    const work: Record<string, CopyWork> = {}
+    for (const { copy } of [...this.#copies.servers.values()].flat()) {
+      if (!ids.includes(copy.id)) continue
+      const use = this.#uses.get(copy.id)!
+      if (copy.isClosing) {
+        use.dismissAll()
+        onClosing(copy.id)
+      }
+      work[copy.id] = use.take()
+    }
+    return work
+  }
+
+  /** Whether the command has no copy now, but will soon have one. */
+  awaitsCopy(url: string): boolean {
+    return this.#copies.awaited.includes(url)
+  }
+
   /** Recomputes the servers. Known ones keep their state. */
   #renew(formers: FormerNames = new Map()): void {
     const addresses = [...this.#addresses, ...this.#removed]
-    const wanted = serversOf(addresses, this.names)
+    const wanted = serversOf(addresses, this.names, this.#copies)
     const before = this.#servers
     const ancestors = this.#rename(wanted, formers)
     for (const [id, upstream] of before) if (!wanted.has(id)) this.#retire(upstream)
@@ -337,6 +379,7 @@ export class Upstreams {
       const cell = this.#chooser.loads.cells[upstream.slot]!
       this.#capacities?.set(upstream.slot, cell, address.capacity)
       upstream.setAddress(address, this.#tls.get(address.url))
+      upstream.use = address.copy && this.#uses.get(address.copy.id)
       const connectionsMax = hasConnectionPerRequest(address) ? address.connectionsMax : undefined
       this.#chooser.setMax(upstream.slot, { ...address, connectionsMax })
       const { consecutive5xx, consecutiveGateway } = this.#rules

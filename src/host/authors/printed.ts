@@ -13,7 +13,7 @@ type Source = Pick<PrintedLine, 'worker' | 'task' | 'requestId'>
 type Send = (lines: readonly PrintedLine[]) => void
 
 /** Collects lines for messages of limited size and number. */
-class Outbox {
+export class Outbox {
   readonly #send: Send
   #lines: PrintedLine[] = []
   #characters = 0

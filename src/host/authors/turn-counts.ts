@@ -19,8 +19,6 @@ const METHODS_MAX = 100
 const ERROR_LENGTH_MAX = 2_000
 /** A process counts all turns for this long after the node has asked for it. */
 export const OBSERVED_MS = 3_000
-/** A turn that has run for this long is counted at once, and again when it ends: it may never end. */
-export const OVERDUE_MS = 1_000
 
 /** Failures for which the code is not to blame. */
 const NOT_OF_CODE: ReadonlySet<string> = new Set([

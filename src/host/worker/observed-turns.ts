@@ -1,6 +1,8 @@
 /** What a host does for a trial of new code, besides counting: it finds turns that hang. */
+
 import { HUNG_MS } from '../../wire/slow-turns.ts'
-import { OBSERVED_MS, OVERDUE_MS, type TurnCounts } from '../authors/turn-counts.ts'
+import { OVERDUE_MS } from '../../wire/trial.ts'
+import { OBSERVED_MS, type TurnCounts } from '../authors/turn-counts.ts'
 import { giveUp } from './hung-turns.ts'
 import type { OpenWorker } from './open-worker.ts'
 import type { Mail } from './turns/mailbox.ts'

@@ -150,13 +150,19 @@ export class Deploy {
     const { pools } = this.#deps
     const oldPool = pools.current
     const rollout = this.#rollout
-    if (this.#heldWorkers) pools.promote(this.#heldWorkers.pool)
-    else if (this.#endHold) {
+    if (this.#heldWorkers) {
+      pools.promote(this.#heldWorkers.pool)
+      rollout?.commands.share(() => 1)
+    } else if (this.#endHold) {
       this.#endHold()
       await this.#queue
     }
     const warm = pools.untilWarm()
-    await Promise.all([pools.untilUnused(oldPool), rollout?.briefly(warm) ?? warm])
+    await Promise.all([
+      pools.untilUnused(oldPool),
+      rollout?.briefly(warm) ?? warm,
+      this.#deps.copies.untilKnown(),
+    ])
   }
 
   /** Gives up a deploy whose workers wait for the tasks or for responses, now or later. */
@@ -248,6 +254,7 @@ export class Deploy {
       const { host, pool } = started
       if (holdsWorkers && (hasOrder || isUrgent || holdsTasks))
         answer = await this.#holdWorkers(rollout, pool, answer)
+      await rollout.commands.switchOver(() => rollout.isUrgent || skipsWait === true)
       await rollout.beforeFirstShare()
       const next = hosts.siblings(host)
       const wait = skipsWait ? undefined : moves.beginStage(stop, () => this.#whyNotWait(rollout))
@@ -268,6 +275,7 @@ export class Deploy {
       // A worker may have been opening with the old code, and the new tasks may need its new methods.
       if (stop.why === undefined) moved += await moves.all(host, stop, wait)
       if (next.some(({ port }) => port === 0)) stop.because('the new host process has ended')
+      for (const crash of rollout.commands.crashes.new) stop.because(crash)
     } catch (error) {
       const { message, code } = toAriesError(error)
       stop.because(message, code)
@@ -304,6 +312,7 @@ export class Deploy {
       // A request that follows the report must get the new code.
       if (tasks.size > 0) await pools.untilUnused(oldPool)
     }
+    await rollout.commands.settle()
     answer(report)
     if (!holds) return
     await this.#holdTasks(rollout)

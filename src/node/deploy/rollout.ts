@@ -3,6 +3,8 @@ import { keepsNode } from '../../config/classes.ts'
 import type { Config } from '../../config/schema.ts'
 import { fullness } from '../../placement/memory-limits.ts'
 import type { ClassAtVersion } from '../../store/class-version.ts'
+import { CommandRollout } from '../commands/command-rollout.ts'
+import type { Copies } from '../commands/copies.ts'
 import type { Releases } from '../ownership/releases.ts'
 import type { HostScaler } from '../placement/host-scaler.ts'
 import type { CodeImages } from '../processes/code-images.ts'
@@ -37,6 +39,7 @@ export interface RolloutDeps
     Pick<CanariesDeps, 'ownership'> {
   readonly newerCode: NewerCode
   readonly pools: Pools
+  readonly copies: Copies
   readonly scaler: Pick<HostScaler, 'roomForDeploy'>
   readonly releases: Pick<Releases, 'finish'>
   readonly images: CodeImages
@@ -53,6 +56,7 @@ export interface RolloutInit {
 export class Rollout {
   readonly generation: number
   readonly moves: DeployMoves
+  readonly commands: CommandRollout
   /** Names of the workers that must not be released meanwhile. */
   readonly held = new Set<string>()
   /** What is going on, for `aries status`. */
@@ -94,6 +98,8 @@ export class Rollout {
       isHurried: (host) => this.isUrgent && this.#isLeft(host) && !deps.hasStoreTrouble(),
     })
     this.generation = deps.newerCode.beginDeploy(least)
+    const isWanted = (): boolean => !this.isCancelled || this.isFinal
+    this.commands = new CommandRollout(deps.copies, this.generation, isWanted)
     deps.slowTurns.begins(this.generation)
     this.#hurry = new Hurry(deps, {
       isLeft: (host) => this.#isLeft(host),
@@ -186,6 +192,7 @@ export class Rollout {
 
   /** The workers return to the old code. */
   turnBack(): void {
+    this.commands.giveUp()
     if (this.#direction !== 'back') this.#hurry.undo(this.generation)
     this.#direction = 'back'
   }
@@ -217,6 +224,8 @@ export class Rollout {
     // The old code has its time to answer while the new code starts.
     if (!hosts.isDormant) for (const name of config.classes.keys()) void this.#acceptedVersion(name)
     await images.bundle(generation, config.project, { isDeploy: true })
+    const copiesReady = this.commands.start(config)
+    copiesReady.catch(() => undefined)
     try {
       const host = await this.startHost()
       await this.#checkStoredStates(host, ownStatesOnly)
@@ -224,6 +233,7 @@ export class Rollout {
       const migrated = (await this.briefly(host.call('check-deploy'))) ?? []
       const pool = await pools.begin(generation)
       await this.#startSiblings()
+      await copiesReady
       this.fingerprint = await code.fingerprintOf(generation)
       this.oldFingerprint = await code.fingerprintOf(hosts.generation)
       this.#hasStarted = true
@@ -324,6 +334,7 @@ export class Rollout {
   /** Follows `acceptWorkers`. */
   acceptTasks(pool: PoolProcess): void {
     this.#deps.pools.replace(pool)
+    this.commands.accept()
     this.#deps.images.settle(this.generation)
   }
 
@@ -331,6 +342,7 @@ export class Rollout {
   giveUp(before: HostProcess | undefined, { hasServed = false } = {}): void {
     const { hosts, pools, open, images, code, newerCode } = this.#deps
     this.#direction = undefined
+    this.commands.giveUp()
     for (const pool of pools.all) {
       if (pool.generation !== this.generation || pool.retiring) continue
       if (hasServed || pool === pools.current) pools.withdraw(pool)

@@ -1,6 +1,6 @@
 import type { Config } from '../../config/schema.ts'
 
-type Code = Pick<Config, 'codeRelease' | 'codeStart' | 'classes' | 'tasks' | 'project'>
+type Code = Pick<Config, 'codeRelease' | 'codeStart' | 'classes' | 'tasks' | 'commands' | 'project'>
 
 /**
  * The pushed release of each generation. Each release has a folder of its own, so a configuration names other files for

@@ -15,7 +15,7 @@ const LAST_MS = 1_000
 /** After a deadline, an application has at most this long to save and exit. */
 export const SAVE_MS_MAX = 5_000
 /** Each has a pool and hosts, with their connections to the store. With fewer, a deploy a minute would cut responses. */
-const GENERATIONS_MAX = 8
+export const GENERATIONS_MAX = 8
 /** The memory of an ended process is free by then, so that no second process is ended for the same shortage. */
 const FREED_MS = 2_000
 

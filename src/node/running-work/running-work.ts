@@ -1,9 +1,11 @@
 /** The responses that the processes of a node still send: waits for them before a stop, and counts those that are cut. */
+
 import type { FinishTime } from '../../base/finish-time.ts'
 import { addLimitCount } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
 import { type Clock, sleep } from '../../base/world.ts'
 import { type ResponseQuery, WAITING } from '../../wire/rpc.ts'
+import type { Copies } from '../commands/copies.ts'
 import type { HostProcess } from '../processes/host-process.ts'
 import type { Hosts } from '../processes/hosts.ts'
 import type { PoolProcess } from '../processes/pool-process.ts'
@@ -25,6 +27,7 @@ interface RunningWorkDeps {
   readonly node: string
   readonly hosts: Hosts
   readonly pools: Pools
+  readonly copies: Pick<Copies, 'finishing' | 'isWaiting'>
   readonly waits: MoveWaits
   readonly log: Logger
   readonly clock: Clock
@@ -52,7 +55,7 @@ export class RunningWork {
 
   /** The note for `aries status` while a command waits. */
   get note(): string | undefined {
-    const waiting = this.#deps.waits.waiting ?? this.#waiting
+    const waiting = this.#deps.waits.waiting ?? this.#waiting ?? this.#waitingCopies
     if (!waiting) return undefined
     const steps = Math.ceil((waiting.untilMs - this.#deps.clock.nowMs()) / 1_000 / SHOWN_STEP_S)
     const limit =
@@ -60,6 +63,13 @@ export class RunningWork {
         ? `, for at most ${steps * SHOWN_STEP_S} s more (finishTimeoutMs; --finish-timeout sets another limit)`
         : ''
     return `${WAITING}: ${waiting.what}${limit}`
+  }
+
+  get #waitingCopies(): MoveWaits['waiting'] {
+    const { isWaiting, finishing } = this.#deps.copies
+    const { responses, untilMs } = finishing
+    const what = `${responses} ${responses === 1 ? 'response' : 'responses'} of commands`
+    return isWaiting ? { what, untilMs } : undefined
   }
 
   /** `why` completes "were cut, because". */

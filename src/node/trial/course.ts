@@ -93,6 +93,7 @@ export class Course {
       migrated: joined('migrated'),
       added: joined('added'),
       applications: joined('applications'),
+      stoppingFirst: joined('stoppingFirst'),
     }
   }
 
@@ -132,7 +133,7 @@ export class Course {
     const plan = this.#plan
     const index = plan.findIndex(([planned]) => planned === stage)
     const dueMs = plan[index]?.[1] ?? 0
-    const { oneWay, migrated, added, applications } = this.#release
+    const { oneWay, migrated, added, applications, stoppingFirst } = this.#release
     // A suspicion must not be put off until there is no way back.
     const extraMs = stage === 'share' && oneWay.length > 0 ? durationMs : 0
     const circumstances = {
@@ -142,6 +143,7 @@ export class Course {
       oneWay,
       added,
       applications,
+      stoppingFirst,
     }
     const finding = this.#verdict.round(reports, circumstances, nowMs) ?? this.#failure()
     const laterMs = plan.slice(index + 1).reduce((sum, [, ms]) => sum + ms, 0)

@@ -1,6 +1,8 @@
 /** Collects what the old and the new processes of a node do during a trial. */
+
 import type { Clock } from '../../base/world.ts'
 import type { EventKind, MemoryUse, NodeReport, Side, Tally } from '../../wire/trial.ts'
+import type { CommandRollout } from '../commands/command-rollout.ts'
 import type { HostProcess } from '../processes/host-process.ts'
 import type { Hosts } from '../processes/hosts.ts'
 import type { PoolProcess } from '../processes/pool-process.ts'
@@ -22,6 +24,7 @@ type Process = HostProcess | PoolProcess
 interface ObserverDeps {
   readonly hosts: Hosts
   readonly pools: Pools
+  readonly commands: Pick<CommandRollout, 'crashes'>
   readonly clock: Clock
 }
 
@@ -84,7 +87,9 @@ export class Observer {
     this.#tallies = { old: [], new: [] }
     const host = { old: this.#hostMemory('old'), new: this.#hostMemory('new') }
     const pool = { old: this.#poolMemory('old'), new: this.#poolMemory('new') }
-    return { tallies, crashes: this.#crashes, memory: { host, pool } }
+    const { old, new: fresh } = this.#deps.commands.crashes
+    const crashes = { old: [...this.#crashes.old, ...old], new: [...this.#crashes.new, ...fresh] }
+    return { tallies, crashes, memory: { host, pool } }
   }
 
   #checkCrash(process: Process): void {

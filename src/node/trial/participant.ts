@@ -158,7 +158,8 @@ export class Participant {
 
   async #run(rollout: Rollout): Promise<void> {
     const { deploy, world } = this.#deps
-    const observer = new Observer({ ...this.#deps, clock: world.clock }, rollout.generation)
+    const { commands, generation } = rollout
+    const observer = new Observer({ ...this.#deps, commands, clock: world.clock }, generation)
     const codes = new TwoCodes(this.#deps, {
       id: this.info.id,
       rollout,

@@ -108,6 +108,8 @@ interface ProbeInit {
   readonly isTask: boolean
   /** The workers cannot return to the old code. */
   readonly isOneWay: boolean
+  /** The old code does not run meanwhile, so only its past can be compared. */
+  readonly isAlone?: boolean
   /** A machine or a dependency is slow far more often than it fails, so latency needs more evidence. */
   readonly isLatency: boolean
   /** The new code has been bad from its first turns on. */
@@ -188,7 +190,15 @@ export class Probe {
     // Alarms that fail are tried again ever more rarely, so they may have only a few bad rounds.
     if (this.isOfNewWork) return failsByItself(this.#fresh, CONVICTING_SURPRISE)
     if (this.#badRounds < BAD_ROUNDS_MIN) return false
+    if (this.#init.isAlone) return this.#isWorseThanPast(nowMs)
     return this.#followsCode(nowMs) || (this.#lastBadMs === nowMs && this.#isWidespread())
+  }
+
+  /** Slowness, and failures that begin later, may come from a dependency, so they get time to pass. */
+  #isWorseThanPast(nowMs: number): boolean {
+    const { isFromStart, isLatency, history } = this.#init
+    const isClear = (isFromStart && !isLatency) || nowMs - this.beganMs >= ONE_WAY_MS
+    return isClear && this.#isWorse(this.#fresh, history)
   }
 
   /** Whether the same workers are bad with the new code, and good with the old. */

@@ -1,4 +1,5 @@
 /** Puts what a trial has found into words and lists. Pure. */
+import { commandIn } from '../../config/command-line.ts'
 import type { Comparison, EventKind, Finding } from '../../wire/trial.ts'
 import type { Group } from './group.ts'
 import { failuresOf } from './measures.ts'
@@ -19,7 +20,8 @@ const NOUNS: Readonly<Record<EventKind, string>> = {
 }
 
 export function textOf({ kind, name }: Group): string {
-  return `${NOUNS[kind]} ${name}`
+  const command = commandIn(name)
+  return command === undefined ? `${NOUNS[kind]} ${name}` : `requests to the command ${command}`
 }
 
 export function findingOf(group: Group, { measure, error, slowMs }: Suspicion): Finding {

@@ -111,6 +111,8 @@ export class Suspicion {
       isOneWay: boolean
       /** A move restarts its workers, so they are judged like those that cannot return. */
       isApplication?: boolean
+      /** See `ProbeInit`. */
+      isAlone?: boolean
       /** Without turns of the old code, the new code is judged by itself. */
       mayBeNew: boolean
       mayProbe: boolean
@@ -132,7 +134,7 @@ export class Suspicion {
     const rateMin = toleratedRate(this.#rateMin)
     const isLatency = this.measure === 'latency'
     // An application can be undone, so its trouble counts even if some first turns went well.
-    const startPart = how.isApplication ? 1 / 2 : 1
+    const startPart = how.isApplication || how.isAlone ? 1 / 2 : 1
     const isFromStart = (this.#streaks.get('')?.all ?? -1) >= startPart * this.#newTurns
     const isOneWay = how.isOneWay || how.isApplication === true
     this.probe ??= new Probe(

@@ -89,9 +89,14 @@ export class TwoCodes {
     if (!this.#pool?.isUsable || !isAtLeast(stage, 'task-share') || isUndoing(stage))
       return undefined
     const { tasks } = this.#init.config()
-    const isCompared = this.#placements.compared.some((name) => tasks.has(name))
-    const percent = stage === 'task-share' ? 100 / SHARE_DIVISOR : isCompared ? 50 : 100
-    return { port: this.#pool.port, percent }
+    return { port: this.#pool.port, percent: this.#percentOf((name) => tasks.has(name)) }
+  }
+
+  /** The share of the new code in the requests to some tasks or commands. */
+  #percentOf(isMeant: (name: string) => boolean): number {
+    if (!isAtLeast(this.#stage, 'task-share')) return 0
+    if (this.#stage === 'task-share') return 100 / SHARE_DIVISOR
+    return this.#placements.compared.some(isMeant) ? 50 : 100
   }
 
   /** Whether the control loop has to choose the process of each worker that opens. */
@@ -125,13 +130,18 @@ export class TwoCodes {
     this.#pool = pool
     this.#applications = await host.call('applications')
     const classes = [...config().classes.keys()]
+    const { commands } = rollout
+    const { all, added, stoppingFirst } = commands.names
+    commands.share((command) => this.#percentOf((name) => name === command) / 100)
+    this.#init.observer.add(this.#deps.hosts.generation, commands.pasts)
     return {
       fingerprint: rollout.fingerprint,
       classes,
-      tasks: [...config().tasks.keys()],
+      tasks: [...config().tasks.keys(), ...all],
       oneWay: this.#oneWay,
       migrated,
-      added: rollout.added,
+      added: [...rollout.added, ...added],
+      stoppingFirst,
       applications: this.#applications,
     }
   }
@@ -152,6 +162,7 @@ export class TwoCodes {
     if (hosts.current?.generation !== rollout.generation) hosts.promote(this.#host)
     await releases.finish()
     await this.#moveAll(this.#left, wait)
+    if (isAtLeast(stage, 'task-share')) await rollout.commands.switchOver(() => rollout.isUrgent)
   }
 
   /** The workers with the old code that no probe has sent there. */
@@ -199,6 +210,7 @@ export class TwoCodes {
   async moveBack(): Promise<Map<string, string>> {
     const { hosts, open } = this.#deps
     const { generation, moves } = this.#init.rollout
+    await this.#init.rollout.commands.settle()
     if (!this.#host) return new Map()
     await moves.afterTests()
     const old = await this.#old()
@@ -229,6 +241,7 @@ export class TwoCodes {
       )
     rollout.acceptWorkers(this.#host!)
     rollout.acceptTasks(this.#pool!)
+    await rollout.commands.settle()
   }
 
   async #moveFirstShare(first: readonly string[], wait: MoveWait | undefined): Promise<void> {

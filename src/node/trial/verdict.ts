@@ -61,6 +61,7 @@ export interface Circumstances {
   /** Classes whose workers cannot return to the old code. */
   readonly oneWay: readonly string[]
   readonly applications?: readonly string[]
+  readonly stoppingFirst?: readonly string[]
   /** Classes and tasks that the old release lacks. An old process that gets their work loads the new code for it. */
   readonly added?: readonly string[]
 }
@@ -89,6 +90,7 @@ export class Verdict {
       oneWay,
       added = [],
       applications = [],
+      stoppingFirst = [],
     } = circumstances
     if (this.#isSurge(reports, isFirstShare, nowMs) || isChanging) this.#warmMs = nowMs + WARM_UP_MS
     this.#handled.add(reports, nowMs)
@@ -118,10 +120,12 @@ export class Verdict {
         continue
       }
       // Every task and class can take requests, but the old class may have no handler for other events.
-      const mayBeNew = added.includes(group.name) || !['request', 'task'].includes(group.kind)
+      const isAlone = stoppingFirst.includes(group.name)
+      const mayBeNew =
+        added.includes(group.name) || isAlone || !['request', 'task'].includes(group.kind)
       const isTask = group.kind === 'task'
       const isApplication = !isTask && applications.includes(group.name)
-      const how = { isTask, isOneWay, isApplication, mayBeNew, mayProbe, taken }
+      const how = { isTask, isOneWay, isApplication, isAlone, mayBeNew, mayProbe, taken }
       const convicting = group.suspicions.find((suspicion) => suspicion.round(nowMs, how))
       if (convicting) return findingOf(group, convicting)
     }

@@ -5,6 +5,7 @@ import { z } from 'zod'
 import { ConfigDocument } from '../../config/document.ts'
 import { EDITIONS } from '../../config/edition.ts'
 import { environmentFile } from '../../config/environment.ts'
+import { projectFolderOf } from '../../config/find.ts'
 import { validate } from '../../config/issues.ts'
 import { namedProjectFile, PROJECT_SETTING } from '../../config/project.ts'
 import { loadPlatform } from '../../config/project-platform.ts'
@@ -13,7 +14,6 @@ import { URL_PASSWORD } from '../../config/secret-variables.ts'
 import { interpolate } from '../../config/text/interpolate.ts'
 import { type KeyPath, Problems } from '../../config/text/problems.ts'
 import { refuse } from '../shared/manifest.ts'
-import { projectFolderOf } from '../shared/project-folder.ts'
 
 /** The settings that name a part of the project. */
 const PARTS =

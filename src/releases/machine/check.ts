@@ -7,6 +7,7 @@ import { folderProblem } from '../../base/files.ts'
 import type { Logger } from '../../base/log.ts'
 import { ConfigDocument } from '../../config/document.ts'
 import { currentEnvironment } from '../../config/environment.ts'
+import { projectFolderOf } from '../../config/find.ts'
 import { resolveKeys } from '../../config/keys.ts'
 import { mapRefusal } from '../../config/map.ts'
 import { restartNote } from '../../config/restart.ts'
@@ -17,7 +18,6 @@ import { Problems } from '../../config/text/problems.ts'
 import type { ServingMember } from '../../member/release-follower.ts'
 import type { Choice, Ledger } from '../shared/ledger.ts'
 import { refuse } from '../shared/manifest.ts'
-import { projectFolderOf } from '../shared/project-folder.ts'
 import type { Findings } from '../shared/steps.ts'
 import type { ReleaseFolder } from './folder.ts'
 import { checkLinkedFolders, makeLinkedFolders } from './linked-folders.ts'
@@ -107,7 +107,7 @@ async function examine(check: Check): Promise<Checked> {
     leaves: !lists(config) && (lists(active) || config.map.join === undefined),
     lacksMap: check.ledger.map !== undefined && !folder.has(check.ledger.map.release),
     needsDeploy,
-    hasModules: config.classes.size + config.tasks.size > 0,
+    hasModules: config.classes.size + config.tasks.size + (config.commands?.size ?? 0) > 0,
     addsModules,
     trialMs: config.deploy.trialMs,
     rollout: config.push.rollout,

@@ -1,5 +1,7 @@
 /** The configuration of a machine that accepts releases, and that of a release on this machine. */
+
 import { dirname, isAbsolute, join, posix, resolve, sep } from 'node:path'
+import { isDeepStrictEqual } from 'node:util'
 import { unixPath } from '../../base/address.ts'
 import { ensureFolder } from '../../base/files.ts'
 import { ConfigDocument } from '../../config/document.ts'
@@ -231,16 +233,23 @@ export async function withRunningCode(
   const hasOtherFile =
     [...classes].some(([name, { file }]) => (old?.classes.get(name)?.file ?? file) !== file) ||
     [...tasks].some(([name, file]) => (old?.tasks.get(name) ?? file) !== file)
+  const commands = Array.from(config.commands ?? [], ([name, command]) => {
+    return [name, { ...command, cwd: moved(command.cwd) }] as const
+  })
+  const hasOtherCommand = commands.some(
+    ([name, command]) => !isDeepStrictEqual(old?.commands?.get(name), command),
+  )
   const codeStart = moved(config.codeStart!)
   // Only new processes get another working directory or `NODE_ENV`.
   const startsOtherwise = JSON.stringify(old?.codeStart ?? codeStart) !== JSON.stringify(codeStart)
-  if (hasOtherFile || startsOtherwise) return config
+  if (hasOtherFile || hasOtherCommand || startsOtherwise) return config
   return {
     ...config,
     codeRelease: running,
     codeStart,
     classes,
     tasks,
+    ...(config.commands && { commands: new Map(commands) }),
     ...(config.project && { project: moved(config.project) }),
   }
 }
@@ -252,6 +261,9 @@ export async function withRunningCode(
 export function staged(config: Config, before: Config): Config {
   const isOwn = (file: string): boolean => file !== before.project?.file
   const { isStandalone: _, ...settings } = config
+  const removed = Array.from(before.commands ?? [], ([name, command]) => {
+    return [name, { ...command, isRemoved: true }] as const
+  })
   return {
     ...settings,
     map: before.map,
@@ -264,5 +276,6 @@ export function staged(config: Config, before: Config): Config {
       ...config.classes,
     ]),
     tasks: new Map([...[...before.tasks].filter(([, file]) => isOwn(file)), ...config.tasks]),
+    ...(before.commands && { commands: new Map([...removed, ...(config.commands ?? [])]) }),
   }
 }

@@ -194,12 +194,12 @@ abstract class TagStickiness implements Affinity {
       for (const [i, name] of [...new Set(servers[0]!.stickyNames)].entries()) {
         const byTag = i === 0 ? this.#members : this.#aliases
         const ofUrl = digestOf(name, this.#secret).slice(0, TAG_LENGTH)
-        byTag.set(ofUrl, servers[0]!)
+        // The clients of a copy that has gone are balanced again, and do not all go to one other copy.
+        if (!isCopy(servers[0]!)) byTag.set(ofUrl, servers[0]!)
         for (const member of servers) {
-          const tag =
-            servers.length === 1
-              ? ofUrl
-              : `${ofUrl}.${digestOf(idOf(member, name), this.#secret).slice(0, SERVER_LENGTH)}`
+          const tag = isOnlyServer(servers)
+            ? ofUrl
+            : `${ofUrl}.${digestOf(idOf(member, name), this.#secret).slice(0, SERVER_LENGTH)}`
           byTag.set(tag, member)
           if (i === 0) this.#tags.set(member.slot, tag)
         }
@@ -306,7 +306,7 @@ class HashStickiness implements Affinity {
     for (const servers of serversByUrl(members).values()) {
       for (const member of servers) {
         const name = member.stickyNames[0]!
-        this.#hashes.set(member.slot, hashText(servers.length === 1 ? name : idOf(member, name)))
+        this.#hashes.set(member.slot, hashText(isOnlyServer(servers) ? name : idOf(member, name)))
       }
     }
   }
@@ -352,9 +352,19 @@ function serversByUrl(members: readonly UpstreamMember[]): Map<string, UpstreamM
   return Map.groupBy(servers.values(), ({ upstream }) => upstream.address.url)
 }
 
+function isCopy({ upstream }: UpstreamMember): boolean {
+  return upstream.address.copy !== undefined
+}
+
+/** The only copy of a command gets a second copy beside it in each deploy. */
+function isOnlyServer(servers: readonly UpstreamMember[]): boolean {
+  return servers.length === 1 && !isCopy(servers[0]!)
+}
+
 /** The id that the server would have if its upstream had that name. */
 function idOf({ upstream }: UpstreamMember, name: string): string {
-  return name + upstream.id.slice(upstream.address.url.length)
+  const { url, copy } = upstream.address
+  return copy ? `${name} ${copy.seat}` : name + upstream.id.slice(url.length)
 }
 
 function digestOf(url: string, secret: string | undefined): string {

@@ -1,4 +1,5 @@
 /** The production deploys and trials of a node, on models of its processes and workers. */
+
 import { setTimeout as sleep } from 'node:timers/promises'
 import { realWorld } from '../../../src/base/world.ts'
 import type { Config } from '../../../src/config/schema.ts'
@@ -11,6 +12,7 @@ import { NewerCode } from '../../../src/node/deploy/newer-code.ts'
 import { GenerationReleases } from '../../../src/node/processes/generation-releases.ts'
 import { Trials } from '../../../src/node/trial/trials.ts'
 import type { Follower } from '../../../src/releases/machine/follower.ts'
+import { noCopies } from '../../helpers/no-copies.ts'
 import type { Release } from './catalog.ts'
 import type { Disk } from './disk.ts'
 import { Hosts, Pools, type Process } from './processes.ts'
@@ -58,6 +60,7 @@ export class Node {
     const parts = {
       hosts,
       pools,
+      copies: noCopies(),
       open: workers,
       mover: workers,
       ownership: workers,

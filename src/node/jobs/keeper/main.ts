@@ -3,69 +3,14 @@
  * to the node closes. It runs no user code and has its own session, so nothing can prevent that.
  */
 
-import { readdirSync, readFileSync } from 'node:fs'
 import { PARENT } from '../../../base/child-process.ts'
 import { reportLimitsTo } from '../../../base/limits.ts'
 import { createLogger, type Logger } from '../../../base/log.ts'
 import { Port } from '../../../base/port.ts'
-import { pageBytes } from '../../../base/resources.ts'
 import type { JobUsage } from '../../../wire/job.ts'
 import { JobProcess } from './job-process.ts'
 import type { JobStart, KeeperSetup, ServedToKeeper } from './keeper-ipc.ts'
-import { signalGroup } from './process-group.ts'
-
-/** `_SC_CLK_TCK`, which is the same for every Linux that Node runs on. */
-const TICKS_PER_SECOND = 100
-const PAGE_BYTES = pageBytes(auxiliary())
-
-interface GroupUsage {
-  /** CPU seconds since the group was started, including its ended children. */
-  cpuSeconds: number
-  memoryBytes: number
-}
-
-/** CPU and memory of process groups, from `/proc/<pid>/stat` (proc(5)). Empty where there is no such file. */
-function groupUsages(groups: ReadonlySet<number>): Map<number, GroupUsage> {
-  const usages = new Map<number, GroupUsage>()
-  for (const pid of processIds()) {
-    const fields = statOf(pid)
-    const group = Number(fields[2])
-    if (!groups.has(group)) continue
-    const usage = usages.get(group) ?? { cpuSeconds: 0, memoryBytes: 0 }
-    // utime, stime, and those of children that were waited for: fields 14 to 17 in proc(5).
-    const ticks = fields.slice(11, 15).reduce((sum, field) => sum + Number(field), 0)
-    usage.cpuSeconds += ticks / TICKS_PER_SECOND
-    usage.memoryBytes += Number(fields[21]) * PAGE_BYTES
-    usages.set(group, usage)
-  }
-  return usages
-}
-
-function auxiliary(): Uint8Array {
-  try {
-    return readFileSync('/proc/self/auxv')
-  } catch {
-    return new Uint8Array()
-  }
-}
-
-function processIds(): string[] {
-  try {
-    return readdirSync('/proc').filter((name) => /^\d+$/.test(name))
-  } catch {
-    return []
-  }
-}
-
-/** The fields after the name, which may contain spaces and parentheses. The first is the state. */
-function statOf(pid: string): string[] {
-  try {
-    const text = readFileSync(`/proc/${pid}/stat`, 'latin1')
-    return text.slice(text.lastIndexOf(')') + 2).split(' ')
-  } catch {
-    return []
-  }
-}
+import { GroupMeter, signalGroup } from './process-group.ts'
 
 const USAGE_MS = 500
 
@@ -75,8 +20,7 @@ class Keeper {
   readonly #jobs = new Map<string, JobProcess>()
   readonly #fenced = new Set<string>()
   #expiry: NodeJS.Timeout | undefined
-  #usages = new Map<number, GroupUsage>()
-  #usagesAtMs = performance.now()
+  readonly #meter = new GroupMeter()
 
   constructor(setup: KeeperSetup) {
     this.#setup = setup
@@ -131,20 +75,12 @@ class Keeper {
   }
 
   #tellUsage(): void {
-    const nowMs = performance.now()
-    const seconds = (nowMs - this.#usagesAtMs) / 1_000
-    const groups = new Set(Array.from(this.#jobs.values(), ({ pid }) => pid))
-    const before = this.#usages
-    this.#usages = groups.size === 0 ? new Map() : groupUsages(groups)
-    this.#usagesAtMs = nowMs
-    if (groups.size === 0 && before.size === 0) return
-    const usage: JobUsage[] = []
-    for (const [id, { pid }] of this.#jobs) {
-      const now = this.#usages.get(pid)
-      if (!now) continue
-      const cpu = Math.max(0, now.cpuSeconds - (before.get(pid)?.cpuSeconds ?? 0)) / seconds
-      usage.push({ id, cpu, memoryBytes: now.memoryBytes })
-    }
+    const byGroup = this.#meter.measure(new Set(Array.from(this.#jobs.values(), ({ pid }) => pid)))
+    if (this.#jobs.size === 0) return
+    const usage = [...this.#jobs].flatMap(([id, { pid }]): JobUsage[] => {
+      const own = byGroup.get(pid)
+      return own ? [{ id, ...own }] : []
+    })
     node.tell('usage', { usage })
   }
 }

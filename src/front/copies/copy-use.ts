@@ -1,0 +1,85 @@
+/** What one shard sends to one copy. Its node waits for that work before a signal, and judges new code by the results. */
+import { cachedNowMs } from '../../net/time.ts'
+import { type CopyWork, LONG_RESPONSE_MS } from '../../wire/copies.ts'
+import { addDuration, addFailedDuration, bucketOf, noTurns, OVERDUE_MS } from '../../wire/trial.ts'
+
+/** A client that was asked to close its WebSocket gets this long to tell the program. */
+const CLOSE_MS = 2_000
+
+export interface CopyClient {
+  /** When its attempt began. */
+  readonly sentMs: number
+  /** Whether it is a WebSocket or the event stream of a GET, which never ends by itself. */
+  readonly isEndless: boolean
+  /** Ends it in order if it is endless. */
+  dismiss(): void
+}
+
+/** `overdue`: it has been counted as a turn that may never end. */
+type Progress = 'sent' | 'overdue' | 'answered'
+
+export class CopyUse {
+  readonly #clients = new Map<CopyClient, Progress>()
+  readonly #dismissedMs = new WeakMap<CopyClient, number>()
+  #turns = noTurns()
+
+  begin(client: CopyClient): void {
+    this.#clients.set(client, 'sent')
+  }
+
+  /** `status`: 0 if the attempt has failed without a response. */
+  answered(client: CopyClient, status: number): void {
+    const turns = this.#turns
+    const bucket = this.#count(client)
+    if (status === 0) turns.failed++
+    else if (status >= 500) turns.serverErrors++
+    if (status === 0 || status >= 500) addFailedDuration(turns, bucket, 1)
+    this.#clients.set(client, 'answered')
+  }
+
+  /** A response that had begun has broken off. */
+  broken(): void {
+    this.#turns.failed++
+  }
+
+  end(client: CopyClient): void {
+    // A client that has given up has waited at least this long.
+    if ((this.#clients.get(client) ?? 'answered') !== 'answered') this.#count(client)
+    this.#clients.delete(client)
+  }
+
+  dismissAll(): void {
+    for (const client of [...this.#clients.keys()]) {
+      if (!client.isEndless || this.#dismissedMs.has(client)) continue
+      this.#dismissedMs.set(client, cachedNowMs())
+      client.dismiss()
+    }
+  }
+
+  take(): CopyWork {
+    const nowMs = cachedNowMs()
+    const work = { running: 0, long: 0, turns: this.#turns }
+    for (const [client, progress] of this.#clients) {
+      const ageMs = nowMs - client.sentMs
+      if (progress === 'sent' && ageMs >= OVERDUE_MS) {
+        this.#count(client)
+        work.turns.overdue = (work.turns.overdue ?? 0) + 1
+        this.#clients.set(client, 'overdue')
+      }
+      if (nowMs - (this.#dismissedMs.get(client) ?? nowMs) < CLOSE_MS) work.running++
+      if (ageMs >= LONG_RESPONSE_MS && !client.isEndless) work.long++
+    }
+    this.#turns = noTurns()
+    return work
+  }
+
+  /** Returns the bucket of its duration. */
+  #count(client: CopyClient): number {
+    const turns = this.#turns
+    const bucket = bucketOf(cachedNowMs() - client.sentMs)
+    turns.turns++
+    addDuration(turns, bucket, 1)
+    if (this.#clients.get(client) === 'overdue') turns.overdueEnded = (turns.overdueEnded ?? 0) + 1
+    return bucket
+  }
+}

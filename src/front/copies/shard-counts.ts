@@ -1,0 +1,29 @@
+/** Asks all shards of a front what they send to some copies. */
+import type { Clock } from '../../base/world.ts'
+import type { CopyWork } from '../../wire/copies.ts'
+import { addTurns, noTurns } from '../../wire/trial.ts'
+
+/** A blocked shard must not keep the other shards from learning new copies. */
+const ANSWER_MS = 1_000
+
+type Counts = Record<string, CopyWork>
+
+/** `isComplete`: all shards have answered. */
+export async function sumOfShards(
+  answers: readonly Promise<Counts>[],
+  clock: Clock,
+): Promise<{ work: Counts; isComplete: boolean }> {
+  const late = Promise.withResolvers<undefined>()
+  const timer = clock.after(ANSWER_MS, () => late.resolve(undefined))
+  const all = await Promise.all(
+    answers.map((answer) => Promise.race([answer.catch(() => undefined), late.promise])),
+  )
+  timer.cancel()
+  const work: Counts = {}
+  for (const [id, more] of all.flatMap((counts) => Object.entries(counts ?? {}))) {
+    const { running, long, turns } = work[id] ?? { running: 0, long: 0, turns: noTurns() }
+    addTurns(turns, more.turns)
+    work[id] = { running: running + more.running, long: long + more.long, turns }
+  }
+  return { work, isComplete: !all.includes(undefined) }
+}

@@ -1,0 +1,115 @@
+/** One generation of one command on this node: its seats, and how its copies have fared. */
+import { dirname, join } from 'node:path'
+import { commandUrl } from '../../config/command-line.ts'
+import type { CommandConfig } from '../../config/schema/command.ts'
+import type { Config } from '../../config/schema.ts'
+import { addTurns, noTurns, type Tally, type TurnTotals } from '../../wire/trial.ts'
+import { commandEnvironment } from './environment.ts'
+import type { CopyEnd } from './relay/relay-ipc.ts'
+import { Seat, type SeatDeps } from './seat.ts'
+
+/** The past of a command is between one and two such periods long. */
+const PERIOD_MS = 300_000
+const CRASHES_MAX = 20
+
+export interface CommandPlace {
+  readonly node: string
+  /** Under `aries dev`, one node runs one copy. */
+  readonly isDev: boolean
+}
+
+export class CommandCode {
+  readonly config: CommandConfig
+  readonly generation: number
+  /** Empty if the command does not run on this node. */
+  readonly seats: readonly Seat[]
+  /** Whether the code is being taken back, or is replaced by a rollback. */
+  isUrgent = (): boolean => false
+  readonly #deps: SeatDeps
+  readonly #node: string
+  readonly #release: Pick<Config, 'codeStart' | 'secretVariables' | 'release' | 'jobs'>
+  readonly #crashes: (CopyEnd & { readonly atMs: number })[] = []
+  #periods = [noTurns(), noTurns()] as const
+  #periodMs: number
+
+  constructor(
+    deps: SeatDeps,
+    { node, isDev }: CommandPlace,
+    { config, generation, all }: { config: CommandConfig; generation: number; all: Config },
+  ) {
+    this.#deps = deps
+    this.#node = node
+    this.#release = all
+    this.#periodMs = deps.clock.nowMs()
+    this.config = config
+    this.generation = generation
+    const nodes = config.pin ?? (isDev ? all.map.nodes.map(({ id }) => id) : [node])
+    const length = isDev ? Number(nodes[0] === node) : nodes.includes(node) ? config.copies : 0
+    const own = { ...deps, log: deps.log.child({ command: config.name, generation }) }
+    this.seats = Array.from({ length }, (_, i) => new Seat(own, i, (end) => this.#onCrash(end)))
+  }
+
+  get name(): string {
+    return this.config.name
+  }
+
+  get hasCopies(): boolean {
+    return this.seats.some(({ copy }) => copy !== undefined)
+  }
+
+  /** Why a copy has not started, with its last output. */
+  get failure(): string | undefined {
+    const end = this.seats.find(({ failure }) => failure)?.failure
+    return end && this.#describe(end)
+  }
+
+  /** How its copies have crashed lately. */
+  get crashes(): string[] {
+    const sinceMs = this.#deps.clock.nowMs() - 2 * PERIOD_MS
+    return this.#crashes.filter(({ atMs }) => atMs > sinceMs).map((end) => this.#describe(end))
+  }
+
+  /** Its recent requests. */
+  get past(): Tally {
+    const sum = noTurns()
+    for (const period of this.#periods) addTurns(sum, period)
+    return this.#tallyOf(sum)
+  }
+
+  start(seat: Seat): void {
+    const { config } = this
+    const { release, jobs } = this.#release
+    const file = join(dirname(jobs.output), 'commands', `${this.#node}-${this.name}-${seat.index}`)
+    seat.start({
+      config,
+      env: commandEnvironment(this.#release, config),
+      isPushed: release !== undefined,
+      groupFile: config.lifecycle === 'stop-first' ? file : undefined,
+    })
+  }
+
+  /** Adds what a front has counted, and returns it for a trial. */
+  count(turns: TurnTotals): Tally {
+    const nowMs = this.#deps.clock.nowMs()
+    if (nowMs - this.#periodMs > PERIOD_MS) {
+      this.#periods = [noTurns(), this.#periods[0]]
+      this.#periodMs = nowMs
+    }
+    addTurns(this.#periods[0], turns)
+    return this.#tallyOf(turns)
+  }
+
+  #tallyOf(turns: TurnTotals): Tally {
+    return { ...turns, name: commandUrl(this.name), kind: 'task' }
+  }
+
+  #onCrash(end: CopyEnd): void {
+    this.#crashes.push({ ...end, atMs: this.#deps.clock.nowMs() })
+    if (this.#crashes.length > CRASHES_MAX) this.#crashes.shift()
+  }
+
+  #describe({ how, output }: CopyEnd): string {
+    const shown = output === '' ? '' : `\nits last output:\n${output.replace(/^/gm, '  ')}`
+    return `a copy of the command ${this.name} ${how}${shown}`
+  }
+}

@@ -1,0 +1,41 @@
+/** What a node says about its commands in `aries status`. */
+import { isDeepStrictEqual } from 'node:util'
+import type { Config } from '../../config/schema.ts'
+import type { Copies } from './copies.ts'
+
+/** Whether the first copies of the node are starting. The node is not ready meanwhile. */
+export function isStarting(copies: Copies): boolean {
+  return [...copies.accepted.codes.values()].some(
+    (code) =>
+      copies.isWanted(code) && code.seats.some((seat) => !seat.hasBeenReady && !seat.failure),
+  )
+}
+
+export function commandNotes(copies: Copies, config: Config): string[] {
+  const { codes, codeRelease } = copies.accepted
+  const delays = copies.all.flatMap(({ name, seats }) =>
+    seats.flatMap(({ copy }) =>
+      copy?.state === 'starting' && copy.delay
+        ? `a new copy of the command ${name} ${copy.delay}`
+        : [],
+    ),
+  )
+  const changed = [...(config.codeRelease === codeRelease ? codes : [])].filter(
+    ([name, code]) => !copies.next && !isDeepStrictEqual(code.config, config.commands?.get(name)),
+  )
+  return [
+    ...(isStarting(copies) ? ['the copies of its commands are starting'] : []),
+    ...new Set(delays),
+    ...changed.map(
+      ([name]) =>
+        `the command ${name} has changed in the configuration; \`aries deploy\` starts it`,
+    ),
+  ]
+}
+
+/** Why accepted commands do not start. The texts quote their output. */
+export function commandFailures(copies: Copies): string[] {
+  return [...copies.accepted.codes.values()].flatMap((code) =>
+    copies.isWanted(code) ? (code.failure ?? []) : [],
+  )
+}

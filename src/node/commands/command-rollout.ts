@@ -1,0 +1,121 @@
+/** The commands of one deploy on this node, from the start of their new copies until they are accepted or given up. */
+import { AriesError } from '../../base/errors.ts'
+import { commandUrl } from '../../config/command-line.ts'
+import type { Config } from '../../config/schema.ts'
+import type { Side, Tally } from '../../wire/trial.ts'
+import type { CommandCode } from './command-code.ts'
+import type { Copies, NextSet } from './copies.ts'
+
+export class CommandRollout {
+  readonly #copies: Copies
+  readonly #next: NextSet
+  /** Whether the deploy may still wait for copies. */
+  readonly #isWanted: () => boolean
+  #old: readonly CommandCode[] = []
+  #fresh: readonly CommandCode[] = []
+
+  constructor(copies: Copies, generation: number, isWanted: () => boolean) {
+    this.#copies = copies
+    this.#isWanted = isWanted
+    this.#next = {
+      generation,
+      codeRelease: undefined,
+      codes: new Map(),
+      shareOf: () => 0,
+      isSwitched: false,
+    }
+  }
+
+  /** The names by which a trial knows the commands: all, those that the old code lacks, and those with `stop-first`. */
+  get names(): { all: string[]; added: string[]; stoppingFirst: string[] } {
+    const namesOf = (holds: (name: string) => boolean): string[] =>
+      this.#fresh.filter(({ name }) => holds(name)).map(({ name }) => commandUrl(name))
+    return {
+      all: namesOf(() => true),
+      added: namesOf((name) => !this.#old.some((old) => old.name === name)),
+      stoppingFirst: namesOf((name) => this.#copies.stopsFirst(name)),
+    }
+  }
+
+  /** The recent requests of the old code that will not run beside the new code. */
+  get pasts(): Tally[] {
+    return this.#old.filter(({ name }) => this.#copies.stopsFirst(name)).map(({ past }) => past)
+  }
+
+  get crashes(): Record<Side, string[]> {
+    const of = (codes: readonly CommandCode[]): string[] => codes.flatMap(({ crashes }) => crashes)
+    return { old: of(this.#old), new: of(this.#fresh) }
+  }
+
+  /** Starts the new copies that may run beside the old ones, and resolves when they are ready. They get no clients yet. */
+  async start(config: Config): Promise<void> {
+    const copies = this.#copies
+    const { generation, codes } = this.#next
+    for (const [name, command] of config.commands ?? []) {
+      const old = copies.accepted.codes.get(name)
+      // It only serves until the fronts have dropped its routes.
+      if (command.isRemoved) old && codes.set(name, old)
+      else codes.set(name, copies.codeOf(command, generation, config))
+    }
+    this.#fresh = [...codes.values()].filter((code) => code.generation === generation)
+    this.#old = this.#fresh.flatMap(({ name }) => copies.accepted.codes.get(name) ?? [])
+    copies.next = Object.assign(this.#next, { codeRelease: config.codeRelease })
+    await this.#untilReady()
+  }
+
+  /** Replaces the copies of the commands with `stop-first`. `isUrgent`: the old copies stop serving at once. */
+  async switchOver(isUrgent: () => boolean): Promise<void> {
+    for (const old of this.#old) old.isUrgent = isUrgent
+    this.#next.isSwitched = true
+    await this.#untilReady()
+  }
+
+  /** `shareOf`: gets the name that a trial knows. */
+  share(shareOf: (name: string) => number): void {
+    this.#next.shareOf = (command) => shareOf(commandUrl(command))
+    this.#copies.round()
+  }
+
+  /** The old copies end when they have finished their responses. */
+  accept(): void {
+    const copies = this.#copies
+    if (copies.next !== this.#next) return
+    copies.accepted = this.#next
+    copies.next = undefined
+    copies.round()
+  }
+
+  /** The new copies end, and the old copies that `stop-first` has stopped start again. */
+  giveUp(): void {
+    const copies = this.#copies
+    if (copies.next !== this.#next) return
+    for (const fresh of this.#fresh) fresh.isUrgent = () => true
+    for (const old of this.#old) old.isUrgent = () => false
+    copies.next = undefined
+    copies.round()
+  }
+
+  /** Resolves when the fronts send to the code that the node runs now. After `giveUp`, the old copies may have to start first. */
+  async settle(): Promise<void> {
+    const copies = this.#copies
+    const isComing = (code: CommandCode): boolean =>
+      copies.isWanted(code) && code.seats.some(({ isReady, failure }) => !isReady && !failure)
+    if (this.#next.isSwitched)
+      await copies.until(
+        () => !this.#old.some((old) => copies.stopsFirst(old.name) && isComing(old)),
+      )
+    await copies.untilKnown()
+  }
+
+  async #untilReady(): Promise<void> {
+    const copies = this.#copies
+    const isOver = (): boolean => copies.next !== this.#next || !this.#isWanted()
+    const failure = (): string | undefined => this.#fresh.find((code) => code.failure)?.failure
+    const isReady = (code: CommandCode): boolean =>
+      !copies.isWanted(code) || code.seats.every(({ hasBeenReady }) => hasBeenReady)
+    await copies.until(() => this.#fresh.every(isReady) || isOver() || failure() !== undefined)
+    if (this.#fresh.every(isReady) && (copies.next === this.#next || this.#fresh.length === 0))
+      return
+    throw new AriesError('ARIES_E_NO_TARGET', failure() ?? 'the deploy was cancelled')
+  }
+}

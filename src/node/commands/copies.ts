@@ -1,0 +1,341 @@
+/**
+ * The copies of this node. Each round compares them with the code that the node has accepted and the code that it is
+ * deploying: it starts what is missing, closes what is no longer wanted, and tells the fronts.
+ */
+import { isDeepStrictEqual } from 'node:util'
+import type { FinishTime } from '../../base/finish-time.ts'
+import type { Logger } from '../../base/log.ts'
+import { type Clock, sleep, type TimerHandle } from '../../base/world.ts'
+import type { CommandConfig } from '../../config/schema/command.ts'
+import type { Config } from '../../config/schema.ts'
+import type { CopiesQuestion, CopyInfo, CopyList, ListedCopy } from '../../wire/copies.ts'
+import type { Tally } from '../../wire/trial.ts'
+import { FIRST_GENERATION } from '../processes/code-images.ts'
+import { GENERATIONS_MAX, GRACE_MS } from '../running-work/old-processes.ts'
+import { AskingFronts } from './asking-fronts.ts'
+import { closingStep } from './closing.ts'
+import { CommandCode, type CommandPlace } from './command-code.ts'
+import type { CopyRunner } from './relay-process.ts'
+import type { Copy, Seat } from './seat.ts'
+
+const ROUND_MS = { changing: 50, settled: 500 }
+/** How long a front's question waits for a change. Its next question brings new counts. */
+const HOLD_MS = { closing: 100, deploying: 400, settled: 1_000 }
+/** What responses get when the node must end. */
+const HURRIED_MS = 3_000
+
+export interface CopiesDeps {
+  readonly runner: CopyRunner
+  readonly finishTime: Pick<FinishTime, 'endOf' | 'deadlineOf'>
+  readonly clock: Clock
+  readonly log: Logger
+  readonly onTurns: (generation: number, tallies: readonly Tally[]) => void
+  /** See `RunningWork`. */
+  readonly onCut: (count: number, why: string) => void
+}
+
+interface CopiesInit extends CommandPlace {
+  readonly config: () => Config
+  /** `shunned`: other nodes should get the requests. `drained`: and the copies should end if other nodes have some. */
+  readonly standing: () => 'good' | 'shunned' | 'drained'
+}
+
+/** The commands of one deploy. */
+export interface CommandSet {
+  readonly generation: number
+  readonly codeRelease: string | undefined
+  readonly codes: Map<string, CommandCode>
+}
+
+/** Code that the node has not accepted yet. */
+export interface NextSet extends CommandSet {
+  /** The part of the new clients of a command that its new copies get, from 0 to 1. */
+  shareOf: (command: string) => number
+  /** The commands with `stop-first` run the new code. */
+  isSwitched: boolean
+}
+
+export class Copies {
+  accepted: CommandSet = { generation: FIRST_GENERATION, codeRelease: undefined, codes: new Map() }
+  next: NextSet | undefined
+  readonly #deps: CopiesDeps
+  readonly #init: CopiesInit
+  readonly #fronts: AskingFronts
+  /** With the code that has only copies that are ending. */
+  readonly #all = new Set<CommandCode>()
+  /** Set while the node is drained: the first version of the list that says so, and the commands that have left. */
+  #drain: { readonly version: number; readonly left: Set<string> } | undefined
+  /** `leaving` is like a drain. From `ending` on, no copy is wanted. */
+  #phase: 'new' | 'running' | 'leaving' | 'ending' = 'new'
+  #deadlineMs = Number.POSITIVE_INFINITY
+  #timer: TimerHandle | undefined
+  #roundMs = 0
+
+  constructor(deps: CopiesDeps, init: CopiesInit) {
+    this.#deps = deps
+    this.#init = init
+    this.#fronts = new AskingFronts(deps.clock)
+  }
+
+  get all(): CommandCode[] {
+    return [...this.#all]
+  }
+
+  get infos(): CopyInfo[] {
+    return this.all.flatMap((code) =>
+      code.seats
+        .filter(({ copy }) => copy !== undefined || this.isWanted(code))
+        .map(({ info }) => ({ command: code.name, generation: code.generation, ...info })),
+    )
+  }
+
+  /** The responses for which old copies wait, and when the last of them is cut. */
+  get finishing(): { responses: number; untilMs: number } {
+    const copies = this.#readyCopies.filter(({ unwantedMs }) => unwantedMs !== undefined)
+    return {
+      responses: copies.reduce((sum, { id }) => sum + this.#fronts.workAt(id).long, 0),
+      untilMs: Math.max(0, ...copies.map(({ unwantedMs }) => this.#endOf(unwantedMs!))),
+    }
+  }
+
+  /** Whether a deploy or the end of the node waits for the responses of an old copy. */
+  get isWaiting(): boolean {
+    return this.finishing.responses > 0 && (this.next?.isSwitched === true || this.#isDrained)
+  }
+
+  start(): void {
+    this.accepted = { ...this.accepted, codeRelease: this.#init.config().codeRelease }
+    this.#phase = 'running'
+    this.round()
+  }
+
+  codeOf(config: CommandConfig, generation: number, all: Config): CommandCode {
+    const deps = { ...this.#deps, onChange: () => this.round() }
+    return new CommandCode(deps, this.#init, { config, generation, all })
+  }
+
+  /** Whether the old and the new copies of the command must not run together. */
+  stopsFirst(name: string): boolean {
+    const codes = [...this.all, this.next?.codes.get(name)]
+    return codes.some((code) => code?.name === name && code.config.lifecycle === 'stop-first')
+  }
+
+  isWanted(code: CommandCode): boolean {
+    const { name } = code
+    const { accepted, next } = this
+    if (this.#phase === 'ending' || this.#drain?.left.has(name)) return false
+    const [old, fresh] = [accepted.codes.get(name), next?.codes.get(name)]
+    if (code !== old && code !== fresh) return false
+    if (fresh === undefined || fresh === old || !this.stopsFirst(name)) return true
+    return next!.isSwitched === (code === fresh)
+  }
+
+  answer(question: CopiesQuestion): Promise<CopyList> {
+    this.#fronts.onQuestion(question)
+    for (const code of this.#all) {
+      const work = code.seats.flatMap(({ copy }) => (copy && question.work[copy.id]) ?? [])
+      const tallies = work.filter(({ turns }) => turns.turns + turns.failed > 0)
+      if (tallies.length > 0)
+        this.#deps.onTurns(
+          code.generation,
+          tallies.map(({ turns }) => code.count(turns)),
+        )
+    }
+    this.round()
+    const isClosing = this.#readyCopies.some(({ unwantedMs }) => unwantedMs !== undefined)
+    const holdMs = HOLD_MS[isClosing ? 'closing' : this.next ? 'deploying' : 'settled']
+    return this.#fronts.answer(question, holdMs)
+  }
+
+  /** Resolves when the condition holds. */
+  async until(condition: () => boolean): Promise<void> {
+    for (this.round(); !condition(); this.round()) await sleep(this.#deps.clock, ROUND_MS.changing)
+  }
+
+  /** Resolves when no front sends requests by an older list. */
+  untilKnown(): Promise<void> {
+    this.round()
+    const { version } = this.#fronts
+    return this.until(() => this.#fronts.haveSeen(version))
+  }
+
+  /** Call it when the node is drained. Resolves with the commands that no other node serves, when the others have ended. */
+  async drain(): Promise<string[]> {
+    await this.untilKnown()
+    const hasLeft = (code: CommandCode): boolean => this.#drain?.left.has(code.name) === true
+    await this.until(() => !this.all.some((code) => hasLeft(code) && code.hasCopies))
+    const staying = this.all.filter((code) => this.isWanted(code) && code.seats.length > 0)
+    return [...new Set(staying.map(({ name }) => name))]
+  }
+
+  /** Begins a planned stop: the copies that other nodes can replace end. */
+  leave(): void {
+    if (this.#phase === 'running') this.#phase = 'leaving'
+    this.round()
+  }
+
+  /** Resolves when all copies have ended. `isHurried`: their responses get only some seconds. */
+  async end(isHurried: boolean): Promise<void> {
+    if (this.#phase === 'leaving' && !isHurried) await this.untilKnown()
+    this.#phase = 'ending'
+    if (isHurried) this.#deadlineMs = this.#deps.clock.nowMs() + HURRIED_MS
+    await this.until(() => !this.all.some(({ hasCopies }) => hasCopies))
+  }
+
+  /** Cheap to call often. */
+  round(): void {
+    if (this.#phase === 'new') return
+    this.#followConfig()
+    for (const { codes } of this.next ? [this.accepted, this.next] : [this.accepted])
+      for (const code of codes.values()) this.#all.add(code)
+    this.#followDrain()
+    for (const code of this.#all) this.#advance(code)
+    this.#fronts.publish(this.#list())
+    // Fronts count the work of a copy by the version in which the copy has changed.
+    for (const copy of this.#readyCopies) {
+      if (copy.unwantedMs === undefined || copy.countedFrom !== undefined) continue
+      copy.countedFrom = this.#fronts.version
+      this.#fronts.answerAll()
+    }
+    if (this.#isDrained) this.#drain ??= { version: this.#fronts.version, left: new Set() }
+    this.#schedule()
+  }
+
+  #schedule(): void {
+    const { clock } = this.#deps
+    const [lastMs, nowMs] = [this.#roundMs, clock.nowMs()]
+    this.#roundMs = nowMs
+    this.#fronts.age(Math.min(nowMs - lastMs, ROUND_MS.settled))
+    this.#timer?.cancel()
+    const isOver = this.#phase === 'ending' && !this.all.some(({ hasCopies }) => hasCopies)
+    const isIdle = isOver || this.#all.size + this.#fronts.count === 0
+    const ms = ROUND_MS[this.#isSettled ? 'settled' : 'changing']
+    this.#timer = isIdle ? undefined : clock.after(ms, () => this.round())
+  }
+
+  get #isDrained(): boolean {
+    return this.#phase !== 'running' || this.#init.standing() === 'drained'
+  }
+
+  get #isSettled(): boolean {
+    const isSettled = (code: CommandCode): boolean =>
+      this.isWanted(code) ? code.seats.every(({ isReady }) => isReady) : !code.hasCopies
+    return this.all.every(isSettled)
+  }
+
+  get #readyCopies(): Copy[] {
+    return this.all.flatMap(({ seats }) =>
+      seats.flatMap((seat) => (seat.isReady ? seat.copy! : [])),
+    )
+  }
+
+  /** Added and removed commands take effect at once. Another line, or the command of another release, needs a deploy. */
+  #followConfig(): void {
+    const config = this.#init.config()
+    const { codes, generation, codeRelease } = this.accepted
+    for (const name of codes.keys()) if (!config.commands?.has(name)) codes.delete(name)
+    if (config.codeRelease !== codeRelease) return
+    for (const [name, command] of config.commands ?? []) {
+      const known = codes.get(name)?.config
+      const isChanged = this.#init.isDev && !isDeepStrictEqual(known, command)
+      if (!known || isChanged) codes.set(name, this.codeOf(command, generation, config))
+    }
+  }
+
+  /** The last copies of a command stay. Each front sees the drains of two nodes in some order, so one of them stays. */
+  #followDrain(): void {
+    if (!this.#isDrained) this.#drain = undefined
+    if (!this.#drain || !this.#fronts.haveSeen(this.#drain.version)) return
+    for (const { name } of this.#all)
+      if (this.#fronts.isServedElsewhere(name)) this.#drain.left.add(name)
+  }
+
+  #advance(code: CommandCode): void {
+    const isWanted = this.isWanted(code)
+    for (const seat of code.seats) {
+      const { copy } = seat
+      if (!isWanted) this.#close(code, seat)
+      else if (copy) copy.unwantedMs = copy.closedMs = copy.countedFrom = undefined
+      else if (seat.isDue && !this.#hasPredecessor(code)) code.start(seat)
+    }
+    const isInUse = [this.accepted, this.next].some((set) => set?.codes.get(code.name) === code)
+    if (!isInUse && !code.hasCopies) this.#all.delete(code)
+  }
+
+  #hasPredecessor(code: CommandCode): boolean {
+    const isOther = (other: CommandCode): boolean => other !== code && other.name === code.name
+    return this.stopsFirst(code.name) && this.all.some((other) => isOther(other) && other.hasCopies)
+  }
+
+  #close(code: CommandCode, seat: Seat): void {
+    const { copy } = seat
+    if (copy?.state === 'starting') seat.stop()
+    if (copy?.state !== 'ready') return
+    const nowMs = this.#deps.clock.nowMs()
+    copy.unwantedMs ??= nowMs
+    const others = this.all.filter((other) => other !== code && other.name === code.name)
+    const isAwaited = this.stopsFirst(code.name) && others.some((other) => this.isWanted(other))
+    const isLast = this.#phase === 'ending' && !this.#drain?.left.has(code.name)
+    const isTooOld =
+      others.filter((each) => each.generation > code.generation).length > GENERATIONS_MAX
+    const isCounted = copy.countedFrom !== undefined && this.#fronts.haveSeen(copy.countedFrom)
+    const deadlineMs = this.#deps.finishTime.deadlineOf(copy.unwantedMs) ?? this.#deadlineMs
+    const step = closingStep({
+      nowMs,
+      closedMs: copy.closedMs,
+      endMs: isTooOld ? copy.unwantedMs + GRACE_MS : this.#endOf(copy.unwantedMs),
+      isDeadline: Number.isFinite(deadlineMs),
+      isIrreplaceable: isAwaited || (isLast && this.accepted.codes.get(code.name) === code),
+      isUrgent: code.isUrgent() || Number.isFinite(this.#deadlineMs),
+      work: isCounted ? this.#fronts.workAt(copy.id) : undefined,
+    })
+    if (step === 'close' || step === 'reopen') {
+      copy.closedMs = step === 'close' ? nowMs : undefined
+      copy.countedFrom = undefined
+    } else if (step === 'cut') {
+      const why = `a copy of the command ${code.name} had to stop after ${Math.round(nowMs - copy.unwantedMs)} ms`
+      this.#deps.onCut(this.#fronts.workAt(copy.id).running, why)
+    }
+    if (step === 'stop' || step === 'cut') seat.stop()
+  }
+
+  #endOf(sinceMs: number): number {
+    return Math.min(this.#deadlineMs, this.#deps.finishTime.endOf(sinceMs) ?? sinceMs + GRACE_MS)
+  }
+
+  #list(): Omit<CopyList, 'version' | 'network'> {
+    const copies = this.all.flatMap((code) =>
+      code.seats.flatMap((seat) => (seat.isReady ? this.#listed(code, seat) : [])),
+    )
+    const namesWith = (holds: (seat: Seat) => boolean): string[] =>
+      this.all
+        .filter((code) => this.isWanted(code) && code.seats.some(holds))
+        .map(({ name }) => name)
+    return {
+      relayPort: this.#deps.runner.port,
+      copies,
+      coming: namesWith(({ isReady, failure }) => !isReady && !failure),
+      failed: namesWith(({ failure }) => failure !== undefined),
+    }
+  }
+
+  #listed(code: CommandCode, { copy, index }: Seat): ListedCopy {
+    const { id, host, port, closedMs } = copy!
+    const { name, generation } = code
+    const fresh = this.next?.codes.get(name)
+    const old = this.accepted.codes.get(name)
+    const isCompared = fresh && old && fresh !== old && !this.stopsFirst(name)
+    const share = isCompared ? this.next!.shareOf(name) : Number(code === fresh)
+    const isShunned = this.#isDrained || this.#init.standing() !== 'good'
+    return {
+      id,
+      command: name,
+      seat: `${this.#init.node}/${generation}/${index}`,
+      host,
+      port,
+      weight: isShunned ? 0 : code === fresh ? share : 1 - share,
+      isNew: Boolean(isCompared) && code === fresh,
+      isClosing: closedMs !== undefined,
+    }
+  }
+}

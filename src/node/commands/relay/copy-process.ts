@@ -1,0 +1,176 @@
+/** One copy of a command, from the choice of its port until no process of its group is left. */
+import { type ChildProcess, spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { Address } from '../../../base/address.ts'
+import type { Outbox } from '../../../host/authors/printed.ts'
+import { signalGroup } from '../../jobs/keeper/process-group.ts'
+import { argvOf, programProblem } from '../program.ts'
+import { CopyOutput } from './copy-output.ts'
+import { forgetGroup, guardGroup, recordedGroup, recordGroup, untilGone } from './group-watch.ts'
+import { freePort, isRefusing, readiness, whyNotListening } from './readiness.ts'
+import type { CopyEvents, CopyStart } from './relay-ipc.ts'
+
+const READY_POLL_MS = { connection: 25, path: 100 }
+/** From this time on, the node says why a copy is not ready. */
+const DELAYED_MS = 5_000
+/** A ready copy that has refused so many connections in a row has ended its server, as under a program that watches files. */
+const REFUSALS = { max: 5, intervalMs: 2_000 }
+/** The last lines may still be in their pipe, which other processes may keep open. */
+const OUTPUT_MS = 100
+/** How the loader leaves `$PORT` in a list or in `env`. */
+const PORT = /\$\{PORT\}/g
+/** How a shell reports that its program was killed. */
+const KILLED_CODE = 137
+
+interface CopyProcessDeps {
+  readonly events: CopyEvents
+  readonly outbox: Outbox
+  /** Whether another copy has been given the port. */
+  readonly isTaken: (port: number) => boolean
+}
+
+export class CopyProcess {
+  /** 0 before the process is started. */
+  pid = 0
+  port = 0
+  /** Set while the copy takes connections. */
+  address: Address | undefined
+  readonly #deps: CopyProcessDeps
+  readonly #start: CopyStart
+  readonly #output: CopyOutput
+  readonly #over = new AbortController()
+
+  constructor(deps: CopyProcessDeps, start: CopyStart) {
+    this.#deps = deps
+    this.#start = start
+    this.#output = new CopyOutput(deps.outbox, start)
+    void this.#run()
+      .catch((error: Error) => this.#fail(`could not be started: ${error.message}`))
+      .then(() => deps.events.gone({ id: start.id }))
+  }
+
+  stop(): void {
+    this.address = undefined
+    this.#over.abort()
+  }
+
+  kill(): void {
+    if (this.pid !== 0) signalGroup(this.pid, 'SIGKILL')
+  }
+
+  async #run(): Promise<void> {
+    const { id, config, groupFile } = this.#start
+    const { signal } = this.#over
+    await this.#awaitPredecessor()
+    const child = await this.#spawn()
+    if (!child) return
+    const unguard = guardGroup(this.pid)
+    if (groupFile) recordGroup(groupFile, this.pid)
+    this.#deps.events.started({ id, pid: this.pid, port: this.port })
+    const isRead = this.#output.read(child)
+    const lastOutput = (): Promise<unknown> => Promise.race([isRead, sleep(OUTPUT_MS)])
+    child.once('exit', (code, by) => {
+      this.address = undefined
+      const how = by === null ? `ended with code ${code}` : `was ended by ${by}`
+      const hint = code === 0 ? '; the command must stay in the foreground' : ''
+      const wasKilled = by === 'SIGKILL' || code === KILLED_CODE
+      void lastOutput().then(() => this.#fail(how + hint, wasKilled))
+    })
+    // The watch ends with an error when the copy is stopped.
+    this.#watch().catch(() => undefined)
+    await once(signal, 'abort')
+    signalGroup(this.pid, config.stopSignal)
+    const late = setTimeout(() => {
+      this.#output.remark(`the copy is killed, because it still runs after stopTimeoutMs`)
+      this.kill()
+    }, config.stopTimeoutMs)
+    await untilGone(this.pid)
+    clearTimeout(late)
+    this.pid = 0
+    unguard()
+    if (groupFile) forgetGroup(groupFile)
+    await lastOutput()
+    child.stdout?.destroy()
+    child.stderr?.destroy()
+  }
+
+  /** After a crash of the node, the group of the last copy may need a moment to end. */
+  async #awaitPredecessor(): Promise<void> {
+    const { id, groupFile } = this.#start
+    const group = groupFile === undefined ? undefined : recordedGroup(groupFile)
+    if (group === undefined) return
+    const why = `waits for the end of its predecessor, the process group ${group}`
+    const late = setTimeout(() => this.#deps.events.delayed({ id, why }), DELAYED_MS)
+    await untilGone(group, this.#over.signal)
+    clearTimeout(late)
+  }
+
+  /** Undefined: the copy was stopped meanwhile. */
+  async #spawn(): Promise<ChildProcess | undefined> {
+    const { command, cwd, env: own = {} } = this.#start.config
+    const problem = await programProblem(command, { cwd, env: this.#start.env })
+    if (problem !== undefined) throw new Error(problem)
+    while (this.port === 0) {
+      const port = await freePort()
+      if (!this.#deps.isTaken(port)) this.port = port
+    }
+    if (this.#over.signal.aborted) return undefined
+    const withPort = (text: string): string => text.replaceAll(PORT, String(this.port))
+    const env = { ...this.#start.env, PORT: String(this.port) } as NodeJS.ProcessEnv
+    for (const name of Object.keys(own)) env[name] = withPort(env[name]!)
+    const [program, ...args] = argvOf(typeof command === 'string' ? command : command.map(withPort))
+    const child = spawn(program, args, {
+      cwd,
+      env,
+      stdio: ['ignore', 'pipe', 'pipe'],
+      detached: true,
+    })
+    if (child.pid === undefined) throw (await once(child, 'error'))[0]
+    this.pid = child.pid
+    return child
+  }
+
+  async #watch(): Promise<void> {
+    const { signal } = this.#over
+    const host = await this.#untilReady()
+    signal.throwIfAborted()
+    const address = { host, port: this.port }
+    this.address = address
+    this.#deps.events.ready({ id: this.#start.id, host })
+    for (let refusals = 0; refusals < REFUSALS.max; ) {
+      await sleep(REFUSALS.intervalMs, undefined, { signal })
+      refusals = (await isRefusing(address)) ? refusals + 1 : 0
+    }
+    this.#fail('no longer listens on its port')
+  }
+
+  /** Resolves with the address on which the copy listens. */
+  async #untilReady(): Promise<string> {
+    const { id, config, startTimeoutMs } = this.#start
+    const { signal } = this.#over
+    const beganMs = performance.now()
+    for (let toldMs = beganMs; ; ) {
+      const leftMs = beganMs + startTimeoutMs - performance.now()
+      const { host, problem } = await readiness(config, this.port, Math.ceil(leftMs))
+      if (host !== undefined) return host
+      const why = (): string => problem ?? whyNotListening(this.pid, this.port)
+      const nowMs = performance.now()
+      if (nowMs - beganMs >= startTimeoutMs)
+        this.#fail(`was not ready within ${startTimeoutMs} ms (startTimeoutMs): it ${why()}`)
+      else if (nowMs - toldMs >= DELAYED_MS) {
+        toldMs = nowMs
+        this.#deps.events.delayed({ id, why: why() })
+      }
+      await sleep(READY_POLL_MS[problem ? 'path' : 'connection'], undefined, { signal })
+    }
+  }
+
+  #fail(how: string, wasKilled = false): void {
+    if (this.#over.signal.aborted) return
+    const end = { how, output: this.#output.last, wasKilled }
+    this.#output.remark(`the copy ${how}`)
+    this.#deps.events.failed({ id: this.#start.id, end })
+    this.stop()
+  }
+}

@@ -1,0 +1,132 @@
+/** The place of one copy of a command's code. It starts a copy whenever it has none, with growing pauses. */
+import { randomBytes } from 'node:crypto'
+import { Backoff } from '../../base/backoff.ts'
+import type { Logger } from '../../base/log.ts'
+import type { Clock } from '../../base/world.ts'
+import type { CopyInfo } from '../../wire/copies.ts'
+import type { CopyEnd, CopyEvents, CopyStart } from './relay/relay-ipc.ts'
+import type { CopyRunner } from './relay-process.ts'
+
+const RESTART_TIMES = { firstMs: 100, maxMs: 10_000, stableMs: 10_000 }
+/** Each failed start doubles the time for the next, up to this factor, so that a slow machine gets its copy at last. */
+const PATIENCE_MAX = 16
+
+export interface SeatDeps {
+  readonly runner: CopyRunner
+  readonly clock: Clock
+  readonly log: Logger
+  /** Something has happened that the next round has to act on. */
+  readonly onChange: () => void
+}
+
+export interface Copy {
+  readonly id: string
+  readonly beganMs: number
+  state: 'starting' | 'ready' | 'stopping'
+  pid: number
+  host: string
+  port: number
+  /** Why it is not ready yet. */
+  delay?: string | undefined
+  /** Since when it is no longer wanted, and since when it gets no requests. */
+  unwantedMs?: number | undefined
+  closedMs?: number | undefined
+  /** The first version of the list by which fronts have to count its work. */
+  countedFrom?: number | undefined
+}
+
+export class Seat {
+  readonly index: number
+  copy: Copy | undefined
+  /** Set while the last start has failed. */
+  failure: CopyEnd | undefined
+  hasBeenReady = false
+  readonly #deps: SeatDeps
+  readonly #onCrash: (end: CopyEnd) => void
+  readonly #backoff = new Backoff(RESTART_TIMES)
+  #dueMs = 0
+  #patience = 1
+  #restarts = 0
+
+  constructor(deps: SeatDeps, index: number, onCrash: (end: CopyEnd) => void) {
+    this.#deps = deps
+    this.index = index
+    this.#onCrash = onCrash
+  }
+
+  get isReady(): boolean {
+    return this.copy?.state === 'ready'
+  }
+
+  get isDue(): boolean {
+    return this.copy === undefined && this.#deps.clock.nowMs() >= this.#dueMs
+  }
+
+  get info(): Omit<CopyInfo, 'command' | 'generation'> {
+    const { copy } = this
+    const restarts = this.#restarts
+    if (!copy) return { state: 'waiting', pid: 0, port: 0, restarts, ageMs: 0 }
+    const { id, pid, port, state, unwantedMs, beganMs } = copy
+    return {
+      state: state === 'ready' && unwantedMs !== undefined ? 'finishing' : state,
+      pid,
+      port,
+      restarts,
+      ageMs: Math.round(this.#deps.clock.nowMs() - beganMs),
+      ...this.#deps.runner.usageOf(id),
+    }
+  }
+
+  start(terms: Omit<CopyStart, 'id' | 'startTimeoutMs'>): void {
+    const id = randomBytes(16).toString('hex')
+    const beganMs = this.#deps.clock.nowMs()
+    const copy: Copy = { id, beganMs, state: 'starting', pid: 0, host: '', port: 0 }
+    this.copy = copy
+    const startTimeoutMs = terms.config.startTimeoutMs * this.#patience
+    this.#deps.runner.start({ ...terms, id, startTimeoutMs }, this.#eventsOf(copy))
+  }
+
+  stop(): void {
+    if (!this.copy) return
+    this.copy.state = 'stopping'
+    this.#deps.runner.stop(this.copy.id)
+  }
+
+  #eventsOf(copy: Copy): CopyEvents {
+    const { log, onChange } = this.#deps
+    return {
+      started: ({ pid, port }) => void Object.assign(copy, { pid, port, delay: undefined }),
+      delayed: ({ why }) => void Object.assign(copy, { delay: why }),
+      ready: ({ host }) => {
+        if (copy.state !== 'starting') return
+        Object.assign(copy, { state: 'ready', host, delay: undefined })
+        this.failure = undefined
+        this.hasBeenReady = true
+        log.info({ copy: copy.pid, port: copy.port }, 'a copy of the command is ready')
+        onChange()
+      },
+      failed: ({ end }) => {
+        if (copy.state !== 'stopping') this.#onFailed(copy, end)
+        onChange()
+      },
+      gone: () => {
+        this.copy = undefined
+        onChange()
+      },
+    }
+  }
+
+  #onFailed(copy: Copy, end: CopyEnd): void {
+    const nowMs = this.#deps.clock.nowMs()
+    const wasReady = copy.state === 'ready'
+    const delayMs = this.#backoff.delayMs(wasReady ? nowMs - copy.beganMs : 0)
+    copy.state = 'stopping'
+    this.#dueMs = nowMs + delayMs
+    this.#restarts++
+    if (!wasReady) {
+      this.failure = end
+      this.#patience = Math.min(PATIENCE_MAX, 2 * this.#patience)
+    } else if (!end.wasKilled) this.#onCrash(end)
+    this.#deps.log.error({ copy: copy.pid, delayMs }, `a copy of the command ${end.how}`)
+  }
+}

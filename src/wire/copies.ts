@@ -1,0 +1,90 @@
+/**
+ * What nodes and fronts tell each other about the copies of commands. Each process of a front keeps one question open
+ * at each node. The node answers when its list changes, and signals no copy that a front may still use.
+ */
+import { readFileSync, readlinkSync } from 'node:fs'
+import type { TurnTotals } from './trial.ts'
+
+/** A response that has run for this long is worth a wait during which its copy goes on serving. */
+export const LONG_RESPONSE_MS = 1_000
+
+export interface ListedCopy {
+  /** Random, and known only to members. The relay finds the copy by it. */
+  readonly id: string
+  readonly command: string
+  /** The same for a copy that is started again. */
+  readonly seat: string
+  /** A loopback address of the node's machine. */
+  readonly host: string
+  readonly port: number
+  /** Its share of new clients, beside the other copies. 0: only if no other copy can serve. */
+  readonly weight: number
+  /** It has the code on trial. */
+  readonly isNew: boolean
+  /** It gets no more requests, and its WebSockets and event streams are ended. */
+  readonly isClosing: boolean
+}
+
+export interface CopyList {
+  /** Rises with each change, also from one life of the node to the next. */
+  readonly version: number
+  /** See `ownNetwork`. */
+  readonly network: string
+  /** 0: the cluster has no key, so all members are on one machine. */
+  readonly relayPort: number
+  readonly copies: readonly ListedCopy[]
+  /** Commands of which a copy will soon be ready, and commands whose last start has failed. */
+  readonly coming: readonly string[]
+  readonly failed: readonly string[]
+}
+
+export interface CopyWork {
+  /** Responses and TCP connections, and the WebSockets that have just been asked to close. */
+  readonly running: number
+  /** Those that have run for `LONG_RESPONSE_MS`, without WebSockets and the event streams of a GET. */
+  readonly long: number
+  /** Since the last report. */
+  readonly turns: TurnTotals
+}
+
+export interface CopiesQuestion {
+  /** Identifies one process of a front. */
+  readonly front: string
+  /** The version that all its shards had when they counted `work`. 0: none. */
+  readonly seen: number
+  /** The version that it has got last. The node does not send that one again at once. */
+  readonly known: number
+  /** By the id of the copy. */
+  readonly work: Readonly<Record<string, CopyWork>>
+  /** The commands that have a healthy copy on another node that takes new clients. */
+  readonly elsewhere: readonly string[]
+  /** The process ends, and has no requests any more. */
+  readonly isOver?: boolean
+}
+
+/** A copy, for `aries ps` and the page. */
+export interface CopyInfo {
+  readonly command: string
+  /** `waiting`: for the pause before its next start, or for its predecessor. `finishing`: for its last responses. */
+  readonly state: 'waiting' | 'starting' | 'ready' | 'finishing' | 'stopping'
+  /** Of the first process, and of its group. 0: there is none. */
+  readonly pid: number
+  readonly port: number
+  /** Generation of its code. Each deploy increments it. */
+  readonly generation: number
+  readonly restarts: number
+  /** Of all its processes: cores in use, and resident memory. Absent: not measured yet, or not on Linux. */
+  readonly cpu?: number
+  readonly memoryBytes?: number
+  readonly ageMs: number
+}
+
+/** The same for processes that share their loopback addresses. Empty outside Linux. */
+export function ownNetwork(): string {
+  try {
+    const boot = readFileSync('/proc/sys/kernel/random/boot_id', 'latin1').trim()
+    return `${boot} ${readlinkSync('/proc/self/ns/net')}`
+  } catch {
+    return ''
+  }
+}
