@@ -3,9 +3,10 @@ import { once } from 'node:events'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import t from 'tap'
+import { isAlive } from '../../helpers/exit.ts'
 import { until } from '../../helpers/until.ts'
 import { get, KEY, PATIENCE_MS } from '../releases/fleet.ts'
-import { isRunning, Shop } from './shop.ts'
+import { Shop } from './shop.ts'
 
 const shop = await Shop.open(t)
 const { fleet, web, url } = shop
@@ -50,11 +51,11 @@ await t.test('an old copy is signalled only when its responses have ended', asyn
   t.equal(await get(web, '/'), 'v2')
   t.equal((await closed)[0].code, 1012)
   t.equal(await events, 'data: hi\n\n', 'the event stream ends in order')
-  await until('the idle copy has ended', () => pidsOf('v1').filter(isRunning).length === 1)
+  await until('the idle copy has ended', () => pidsOf('v1').filter(isAlive).length === 1)
   finish('first')
   t.equal(await answer, 'v1')
   await shop.settled(2)
-  t.same(pidsOf('v1').filter(isRunning), [], 'the signal has reached the child of the shell')
+  t.same(pidsOf('v1').filter(isAlive), [], 'the signal has reached the child of the shell')
   t.same(await stop(), ['v1', 'v2'])
 })
 
@@ -115,7 +116,7 @@ await t.test('a rollback, a drain and a restart fail no request', async (t) => {
 await t.test('requests wait for copies that are killed and start again', async (t) => {
   const before = await shop.settled(2)
   for (const { pid } of before) process.kill(-pid, 'SIGKILL')
-  await until('the copies have ended', () => !pidsOf('v2').some(isRunning))
+  await until('the copies have ended', () => !pidsOf('v2').some(isAlive))
   t.equal(await get(web, '/'), 'v2')
   t.match(await shop.settled(2), [{ restarts: 1 }, { restarts: 1 }])
 })
@@ -124,6 +125,6 @@ await t.test('nothing of a copy is left when its node and its relay are killed',
   const { pid, processes } = await shop.status('n1')
   process.kill(processes.find(({ role }) => role === 'relay')!.pid, 'SIGKILL')
   process.kill(pid, 'SIGKILL')
-  await until('only the copy of n2 runs', () => pidsOf('v2').filter(isRunning).length === 1)
+  await until('only the copy of n2 runs', () => pidsOf('v2').filter(isAlive).length === 1)
   t.equal(await get(web, '/'), 'v2')
 })

@@ -160,15 +160,3 @@ nodes:
     return { answer }
   }
 }
-
-/** An ended process that nobody has waited for does not run. */
-export function isRunning(pid: number): boolean {
-  try {
-    process.kill(pid, 0)
-    return (
-      process.platform !== 'linux' || !/\) Z /.test(readFileSync(`/proc/${pid}/stat`, 'latin1'))
-    )
-  } catch {
-    return false
-  }
-}

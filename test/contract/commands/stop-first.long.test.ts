@@ -4,9 +4,10 @@ import { connect } from 'node:net'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import t from 'tap'
+import { isAlive } from '../../helpers/exit.ts'
 import { until } from '../../helpers/until.ts'
 import { get, PATIENCE_MS } from '../releases/fleet.ts'
-import { isRunning, Shop } from './shop.ts'
+import { Shop } from './shop.ts'
 
 const shop = await Shop.open(t)
 const { fleet, web } = shop
@@ -97,8 +98,9 @@ await t.test('after a crash of its node, the next copy waits for its predecessor
   const relay = processes.find(({ role }) => role === 'relay')!.pid
   // A relay that does not run does not notice the end of its node, so the copy lives on.
   process.kill(relay, 'SIGSTOP')
-  t.teardown(() => void (isRunning(relay) && process.kill(relay, 'SIGKILL')))
+  t.teardown(() => void (isAlive(relay) && process.kill(relay, 'SIGKILL')))
   process.kill(pid, 'SIGKILL')
+  await until('the node has ended', () => !isAlive(pid))
   await shop.start('n2')
   const says = async (): Promise<boolean> =>
     (await fleet.aries('status')).stdout.includes(`the process group ${group}`)
