@@ -9,8 +9,6 @@ import type { Host } from './host.ts'
 const SETTLE_MS = 100
 /** Time for the `close` handlers of an application that ignores the signal. A process manager would give it none. */
 const UNHANDLED_MS = 2_000
-/** After an exit during its load, the process tells the reason to whoever waits for that load. */
-const REPORT_MS = 1_000
 const REST_MS = 50
 
 interface ApplicationProcessDeps {
@@ -25,11 +23,13 @@ interface ApplicationProcessDeps {
 export class ApplicationProcess {
   readonly #deps: ApplicationProcessDeps
   #isSignalled = false
+  #stopping: Promise<void> | undefined
   /** The application has removed its handler and raised the signal again, as Nest does, to end in the default way. */
   readonly #raisedAgain = Promise.withResolvers<void>()
 
   constructor(deps: ApplicationProcessDeps) {
     this.#deps = deps
+    deps.host.applications.onFailed = () => deps.exit(process.exitCode || 1)
   }
 
   /** The host's own listener, which keeps the signal from ending the process. */
@@ -40,23 +40,29 @@ export class ApplicationProcess {
   /** The application has called `process.exit`. */
   exit(code: number | string | null | undefined): never {
     const { host, exit } = this.#deps
-    const end = (): never => exit(code ?? process.exitCode)
     const error = new Error(`it called process.exit(${code ?? ''})`)
-    if (!host.applications.failLoads(error)) return end()
-    void setTimeout(REPORT_MS).then(end)
+    if (!host.applications.failLoad(error)) return exit(code ?? process.exitCode)
+    process.exitCode = code ?? process.exitCode
     throw error
   }
 
   /** Stops the host. The process ends when the application exits, has nothing more to do, or is out of time. */
-  async stop({ lifecycle, stopTimeoutMs }: ClassConfig): Promise<void> {
+  stop(config: ClassConfig): Promise<void> {
+    // A node that stops asks its retired processes again, and a second signal makes many applications exit at once.
+    this.#stopping ??= this.#stop(config)
+    return this.#stopping
+  }
+
+  async #stop({ lifecycle, stopTimeoutMs }: ClassConfig): Promise<void> {
     const { host, clock, release, exit } = this.#deps
     let isHandled = false
     await host.finish(false, async () => {
       await setTimeout(SETTLE_MS)
-      isHandled = hasHandler()
+      const { hasClosed } = host.applications
+      isHandled = hasClosed || hasHandler()
       process.once('exit', () => host.cutResponses('their application has exited'))
       if (lifecycle === 'stop-first') this.#limitStop(stopTimeoutMs)
-      this.#signal()
+      if (!hasClosed) this.#signal()
     })
     if (isHandled) clock.after(stopTimeoutMs, () => this.#giveUp(stopTimeoutMs))
     const isDone = isHandled ? this.#raisedAgain.promise : sleep(clock, UNHANDLED_MS)

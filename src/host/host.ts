@@ -48,6 +48,7 @@ import type { DropReason, OpenWorker } from './worker/open-worker.ts'
 import { hasTurnFrom } from './worker/running-work.ts'
 import type { LastTurn } from './worker/state-reader.ts'
 import { Committer } from './worker/turns/committer.ts'
+import type { Mail } from './worker/turns/mailbox.ts'
 import { runningWorker, type Turn } from './worker/turns/turn.ts'
 import { type ForgetOrder, WorkerTable } from './worker/worker-table.ts'
 
@@ -120,7 +121,15 @@ export class Host {
     const classes = new ClassLoader({ log }, setup.classes)
     this.#classes = classes
     const applications = new Applications(
-      { classes, clock, log, controlLoop, responses: (query) => this.responses(query) },
+      {
+        classes,
+        clock,
+        log,
+        controlLoop,
+        responses: (query) => this.responses(query),
+        worker: () => this.#table.awake.values().next().value,
+        release: (worker) => this.#release(worker),
+      },
       { isIsolated: setup.isIsolated === true },
     )
     this.applications = applications
@@ -527,15 +536,28 @@ export class Host {
       worker.offer(stopMail(worker, this.#deps.clock.nowMs(), 'closed', resolve), true)
     })
     if (this.#table.awake.get(name) !== worker) return
-    const waiting = worker.retire()
+    this.#remove(worker, worker.retire())
+  }
+
+  /** Like `#close`, but the running requests of the worker's application finish. */
+  #release(worker: OpenWorker): void {
+    worker.pauseToLeave('closed', this.#setup.move.turnBudgetMs, () => {
+      if (worker.dropped) return
+      const waiting = worker.retire(this.#deps.clock.nowMs())
+      this.applications.onLeft(worker)
+      this.#remove(worker, waiting)
+    })
+  }
+
+  #remove(worker: OpenWorker, waiting: readonly Mail[]): void {
     this.#table.remove(worker)
     this.#sessions.abandon(worker, 'the worker was closed')
     const error = new AriesError(
       'ARIES_E_NOT_OWNER',
       `the worker ${worker.name} was closed on this node`,
     )
+    this.#gone(worker.id, 'closed')
     for (const mail of waiting) mail.fail(error)
-    this.#gone(id, 'closed')
   }
 
   #onDropped(worker: OpenWorker, why: DropReason): void {

@@ -122,6 +122,11 @@ function author(): string | undefined {
   return runningWorker() ?? host?.task?.task ?? importedFile.getStore()
 }
 
+/** Whether only the host listens for the event. */
+function isUnhandled(event: 'unhandledRejection' | 'uncaughtException'): boolean {
+  return process.listenerCount(event) === 1
+}
+
 copyPrinted(
   () => {
     const turn = currentTurn.getStore()
@@ -166,12 +171,15 @@ process.on('message', (message: Message, handle: unknown) => {
 // timer that throws, a socket without an error listener. After an error in Aries' own code the
 // state of the process is unknown, so it exits.
 process.on('unhandledRejection', (error) => {
+  if (isUnhandled('unhandledRejection') && isUnhandled('uncaughtException'))
+    host?.applications.onUnhandled(error)
   log?.error(
     { err: error, of: author() },
     'unhandled promise rejection in the host process; the field `of` names the worker or module, if known',
   )
 })
 process.on('uncaughtException', (error) => {
+  if (isUnhandled('uncaughtException')) host?.applications.onUnhandled(error)
   const turn = currentTurn.getStore()
   const of = author()
   if (turn && host) host.onUncaughtException(turn, error)

@@ -5,6 +5,7 @@ import type { Logger } from '../base/log.ts'
 import { sleep, type World } from '../base/world.ts'
 import { SentWork, type Work } from '../placement/sent-work.ts'
 import type { DrainReport, StayedWorker } from '../wire/rpc.ts'
+import type { Applications } from './applications.ts'
 import type { Jobs } from './jobs/jobs.ts'
 import type { Mover } from './placement/mover.ts'
 import { type Placer, whyNone } from './placement/placer.ts'
@@ -21,6 +22,7 @@ export interface DrainDeps {
   readonly open: OpenWorkers
   readonly placer: Placer
   readonly mover: Mover
+  readonly applications?: Pick<Applications, 'takeBackIfFailed'>
   readonly jobs: Pick<Jobs, 'drain'>
   /** Undefined: no move waits for running work. */
   readonly waits?: MoveWaits
@@ -143,12 +145,18 @@ export class Drain {
     wait: MoveWait | undefined,
   ): Promise<StayReason | undefined> {
     const refused = new Map<string, string>()
+    /** The nodes on which its application does not load. Each try restarts the application. */
+    const failed = new Map<string, string>()
     let stuck: StayReason = { why: 'the drain was cancelled' }
     const work = this.#init.workOf(id)
     await this.#deps.placer.prepare(id)
     for (let tries = 0; tries < triesMax && stillWanted(); tries++) {
-      const decision = this.#deps.placer.place(id, 'drain', refused, { work, sent })
+      const decision = this.#deps.placer.place(id, 'drain', new Map([...refused, ...failed]), {
+        work,
+        sent,
+      })
       if (decision.chosen === undefined) {
+        if (failed.size > 0) return { why: [...failed.values()].join('; ') }
         // The nodes that refused it may accept it at the next try.
         const isOnlyHere = refused.size === 0
         stuck = { why: `no other node takes it (${whyNone(decision)})`, isOnlyHere }
@@ -156,8 +164,12 @@ export class Drain {
       } else {
         sent.add(decision.chosen, work)
         try {
-          await this.#deps.mover.move(id, decision.chosen, decision, { wait })
-          return undefined
+          const move = await this.#deps.mover.move(id, decision.chosen, decision, { wait })
+          const why = await this.#deps.applications?.takeBackIfFailed(move, stillWanted)
+          if (why === undefined) return undefined
+          stuck = { why }
+          failed.set(move.to, why)
+          if (!this.#deps.open.has(id)) return undefined
         } catch (error) {
           if (!this.#deps.open.has(id)) return undefined
           const why = error instanceof AriesError ? error.message : String(error)

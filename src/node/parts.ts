@@ -12,6 +12,7 @@ import type { StoreTrouble } from '../store/store.ts'
 import type { SlowTurns } from '../wire/slow-turns.ts'
 import type { Tally } from '../wire/trial.ts'
 import { Admission } from './admission.ts'
+import { Applications } from './applications.ts'
 import { Copies } from './commands/copies.ts'
 import { RelayProcess } from './commands/relay-process.ts'
 import { Deploy } from './deploy/deploy.ts'
@@ -165,9 +166,10 @@ export function nodeParts(
       down: (host, _how, ranMs) => {
         if (host.crashed) sickLeave.excuse()
         tracker.onHostEnded(host, ranMs)
+        if (host.crashed && hosts.applicationOf(host)) scheduled.reopen(host.onlyWorker!)
       },
       sampled: (host, samples) => sickLeave.onSamples(host, samples),
-      resolve: (id, suspect) => ownership.resolve(id, suspect),
+      resolve: (id, suspect) => applications.resolve(id, suspect),
       list: (page) => listKeys({ store, classes: classes() }, page),
       printed: (lines) => printed.add(lines),
       reserve: (host, id, from, stateBytes) => {
@@ -344,9 +346,10 @@ export function nodeParts(
       lease,
       refusal: (id, { isOwned, isReturning }) => {
         // The workers that this incarnation already owns open here while it drains, too.
-        const refusal = isOwned
-          ? affinities.refusal(id, true)
-          : admission.refusalOfNew(id, isReturning)
+        const refusal =
+          (isOwned || applications.isOpeningForSave(id)
+            ? affinities.refusal(id, isOwned)
+            : admission.refusalOfNew(id, isReturning)) ?? applications.refusal(id, isOwned)
         if (!refusal) affinities.accepted(id, () => ownership.isOpening(id))
         return refusal
       },
@@ -355,6 +358,15 @@ export function nodeParts(
       onNodeEvicted: (dead) => void takeover.run(dead),
     },
   )
+  const applications: Applications = new Applications({
+    hosts,
+    ownership,
+    placer,
+    peers,
+    clock,
+    classes,
+    isLeaving: () => admission.draining || admission.stopping,
+  })
   const tracker: WorkerTracker = new WorkerTracker({
     node,
     open,
@@ -422,7 +434,7 @@ export function nodeParts(
     },
   )
   const concurrency = (): number => config().move.concurrency
-  const drainDeps = { open, placer, mover, log, world }
+  const drainDeps = { open, placer, mover, applications, log, world }
   const drainInit = { node, concurrency, workOf: (id: WorkerId) => balancer.workOf(id) }
   const drain = new Drain({ ...drainDeps, jobs, waits }, drainInit)
   const sickDrain = new Drain(
@@ -581,6 +593,7 @@ export function nodeParts(
     gossip,
     peers,
     admission,
+    applications,
     placer,
     open,
     children,

@@ -62,6 +62,7 @@ export function rpcHandlers(deps: CallDeps): RpcHandlers {
       const why = await deps.placer.untaken(workerId(params))
       return why === undefined ? {} : { why }
     },
+    applicationload: async (params) => deps.applications.loadOf(workerId(params)),
     forget: async (params) => {
       await deps.recovery.forget(workerId(params), Number(params.epoch))
       return {}

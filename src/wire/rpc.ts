@@ -324,6 +324,11 @@ export interface Rpc {
   }
   /** Why no node would accept the worker if this one were asked for it now; empty when one would. */
   untaken: { params: WorkerId; result: { readonly why?: string } }
+  /** How the application of a worker that has just moved to this node loads; empty when it has loaded, or there is none. */
+  applicationload: {
+    params: WorkerId
+    result: { readonly isLoading?: boolean; readonly error?: string }
+  }
   /**
    * Any node: admit a member that is not in the map. `boot` is its boot number in gossip. That of a
    * front has the same port for `data` and `admin`. Returns the others that joined.

@@ -28,7 +28,7 @@ export interface ApplicationManager {
   load<T>(load: () => Promise<T>): Promise<T>
   /** A load has ended, with any `lifecycle`. `failure` is undefined after a success. */
   onLoadEnded(failure: { readonly error: unknown } | undefined): void
-  /** Resolves when the responses that are running now have left the process. */
+  /** Only for an application that is bundled with Aries 0.8.0, whose `server.close` waits for it. */
   untilResponsesEnd(): Promise<void>
 }
 
@@ -45,7 +45,7 @@ export class Application {
   constructor(source: ApplicationSource) {
     this.#source = source
     this.isLoadedEarly = typeof source !== 'function' || source.length > 0
-    if (this.isLoadedEarly) this.#adopt(source as NodeApp)
+    if (this.isLoadedEarly) this.server = serverOf(source as NodeApp)
   }
 
   /** The source text of its loader function, if it has one. */
@@ -57,36 +57,21 @@ export class Application {
     return this.manager?.isManaged() === true
   }
 
-  /** A load that has failed is tried again by the next call. */
+  /** A load that has failed is tried again by the next call, unless the manager ends the process for it. */
   async load(): Promise<void> {
-    if (this.server) return
-    const load = async (): Promise<void> =>
-      this.#adopt(await (this.#source as () => NodeApp | Promise<NodeApp>)())
-    this.#loading ??= (this.isManaged ? this.manager!.load(load) : load())
-      .then(
-        () => this.manager?.onLoadEnded(undefined),
-        (error: unknown) => {
-          this.manager?.onLoadEnded({ error })
-          throw error
-        },
-      )
-      .finally(() => {
-        this.#loading = undefined
-      })
-    await this.#loading
-  }
-
-  #adopt(app: NodeApp): void {
-    const server = serverOf(app)
-    const close = server.close.bind(server)
-    // Node knows only the connections that the server has accepted itself, and would report the end at once.
-    server.close = (callback) => {
-      if (!this.isManaged) return close(callback)
-      if (callback) server.once('close', callback)
-      void this.manager!.untilResponsesEnd().then(() => close())
-      return server
+    if (this.isLoadedEarly) return
+    const load = async (): Promise<void> => {
+      this.server = serverOf(await (this.#source as () => NodeApp | Promise<NodeApp>)())
     }
-    this.server = server
+    this.#loading ??= (this.isManaged ? this.manager!.load(load) : load()).then(
+      () => this.manager?.onLoadEnded(undefined),
+      (error: unknown) => {
+        this.#loading = undefined
+        this.manager?.onLoadEnded({ error })
+        throw error
+      },
+    )
+    await this.#loading
   }
 }
 

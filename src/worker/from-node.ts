@@ -4,7 +4,7 @@ import type { IncomingMessage, RequestListener, Server } from 'node:http'
 import type { Socket } from 'node:net'
 import { Readable } from 'node:stream'
 import { createServer, request as send } from '../base/node-http.ts'
-import { MemorySocket } from './memory-socket.ts'
+import { ACCEPT, MemorySocket } from './memory-socket.ts'
 import { isReceived, NO_BODY, receivedBody, sentTarget } from './request.ts'
 import type { Task, TaskContext } from './task.ts'
 
@@ -49,7 +49,9 @@ export function connectTo(server: Server, request: Request, ctx: TaskContext): M
   const from = request.headers.get('x-forwarded-for')?.split(',').at(-1)?.trim()
   const [client, far] = MemorySocket.pair(from, request.url.startsWith('https:'))
   contexts.set(far, ctx)
-  server.emit('connection', far)
+  const accept = (server as { [ACCEPT]?: (socket: MemorySocket) => void })[ACCEPT]
+  if (accept) accept(far)
+  else server.emit('connection', far)
   return client
 }
 
@@ -94,7 +96,10 @@ export async function sendRequest(request: Request, client: MemorySocket): Promi
     headers,
     maxHeaderSize: HEAD_BYTES_MAX,
   })
-  outgoing.on('response', resolve).on('error', reject)
+  outgoing.on('error', reject).on('response', (incoming) => {
+    client.response = incoming
+    resolve(incoming)
+  })
   if (body === null) outgoing.end()
   else {
     const chunks = Readable.fromWeb(body as never)

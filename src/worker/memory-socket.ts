@@ -1,6 +1,9 @@
 /** A connection within the process, between a client and a server of `node:http`: a `Socket` without a handle. */
 import { AsyncResource } from 'node:async_hooks'
-import { isIP, Socket } from 'node:net'
+import { type AddressInfo, isIP, Socket } from 'node:net'
+
+/** Method of a server that listens: takes a `MemorySocket`. Registered, because an app may be bundled with its own Aries. */
+export const ACCEPT: unique symbol = Symbol.for('aries.accept')
 
 type Callback = (error?: Error | null) => void
 
@@ -12,6 +15,16 @@ interface Chunk {
 export class MemorySocket extends Socket {
   /** As in `tls.TLSSocket`. Frameworks read it to learn the scheme. */
   readonly encrypted: boolean
+  override bytesRead = 0
+  override readonly pending = false
+  /** The address of the server, and the port of the client, if the server listens. */
+  local: Partial<AddressInfo> | undefined
+  clientPort: number | undefined
+  /** Of the client's side. */
+  response: { readonly complete: boolean } | undefined
+  /** Of the server's side: the write that completes the response ends only when this resolves. */
+  untilSent: (() => Promise<void>) | undefined
+  #sending: Promise<void> | undefined
   readonly #address: string | undefined
   #other: MemorySocket | undefined
   /** Called when this side has room for more data. */
@@ -38,10 +51,26 @@ export class MemorySocket extends Socket {
     return [client, server]
   }
 
-  /** The source of `remoteAddress` and `remoteFamily`. */
-  _getpeername(): { readonly address?: string; readonly family?: string } {
+  /** Whether the response is complete, and has waited for `untilSent`. */
+  get isSending(): boolean {
+    return this.#sending !== undefined
+  }
+
+  /** The source of `remoteAddress`, `remoteFamily` and `remotePort`. */
+  _getpeername(): object {
     const address = this.#address
-    return address === undefined ? {} : { address, family: `IPv${isIP(address)}` }
+    return address === undefined
+      ? {}
+      : { address, family: `IPv${isIP(address)}`, port: this.clientPort }
+  }
+
+  /** The source of `address()`, `localAddress`, `localFamily` and `localPort`. */
+  _getsockname(): object {
+    return this.local ?? {}
+  }
+
+  override resetAndDestroy(): this {
+    return this.destroy()
   }
 
   /** The source of `bytesWritten`. Socket.IO ends an upgrade for which nothing was sent after a second. */
@@ -67,7 +96,15 @@ export class MemorySocket extends Socket {
 
   override _final(done: Callback): void {
     const other = this.#other!
-    if (!other.destroyed) other.push(null)
+    const end = (): void => {
+      if (other.destroyed) return
+      other.push(null)
+      // As in Node, a side that does not read gets `end`, too.
+      other.read(0)
+    }
+    // A server takes an end before the `finish` of its response for an abort.
+    if (other.#sending) void other.#sending.then(() => setImmediate(end))
+    else end()
     done()
   }
 
@@ -90,7 +127,12 @@ export class MemorySocket extends Socket {
     this.#sentBytes += bytes.length
     this._unrefTimer()
     other._unrefTimer()
-    if (other.destroyed || bytes.length === 0 || other.push(bytes)) process.nextTick(done)
+    other.bytesRead += bytes.length
+    const hasRoom = other.destroyed || bytes.length === 0 || other.push(bytes)
+    if (this.untilSent && other.response?.complete) {
+      this.#sending ??= this.untilSent()
+      void this.#sending.then(() => done())
+    } else if (hasRoom) process.nextTick(done)
     // 'drain' and 'finish' belong to the context of the writer, not to that of the reader.
     else other.#resume = AsyncResource.bind(done)
   }

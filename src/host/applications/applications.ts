@@ -14,8 +14,11 @@ import type { ServedToHost } from '../control/control-loop.ts'
 import type { ClassLoader } from '../worker/class-loader.ts'
 import type { OpenWorker } from '../worker/open-worker.ts'
 import { runOutsideTurns } from '../worker/turns/turn.ts'
+import { OwnApplication } from './own-application.ts'
 
 const POLL_MS = 20
+/** After a failed load, the process tells the reason to whoever waits for that load. */
+const REPORT_MS = 1_000
 /** An application that does not confirm the close of a WebSocket must not delay its signal for long. */
 const CLOSE_MS = 1_000
 /** The node of the old copy kills it shortly after `stopTimeoutMs`. If the connection outlasts that, the node is gone. */
@@ -27,9 +30,17 @@ interface ApplicationsDeps {
   readonly log: Logger
   readonly controlLoop: Port<ServedToHost>
   readonly responses: (query: ResponseQuery) => number
+  /** In a process for a single worker: that worker, while it is awake here. */
+  readonly worker: () => OpenWorker | undefined
+  /** Lets the worker leave as for a move, but to no other host. */
+  readonly release: (worker: OpenWorker) => void
 }
 
 export class Applications {
+  /** Ends the process, because Node never runs a module again that has failed. */
+  onFailed: (() => void) | undefined
+  /** The application has closed its server by itself, and needs no signal. */
+  hasClosed = false
   readonly #deps: ApplicationsDeps
   readonly #isIsolated: boolean
   /** By class. */
@@ -37,8 +48,10 @@ export class Applications {
   /** The last options of each class: an application runs on when its route is removed. */
   readonly #configs = new Map<string, ClassConfig>()
   #ending: OpenWorker | undefined
-  /** Each rejects a load that is under way. */
-  readonly #loads = new Set<(error: Error) => void>()
+  #ownApplication: OwnApplication | undefined
+  #failure: { readonly error: unknown } | undefined
+  #hasLeft = false
+  #isSignalled = false
   /** Resolves when the old copy has ended, for `stop-first`. */
   #predecessor: Promise<unknown> = Promise.resolve()
   #webSockets: Promise<unknown> = Promise.resolve()
@@ -49,6 +62,10 @@ export class Applications {
     this.#deps = deps
     this.#isIsolated = init.isIsolated
     deps.classes.onLoaded = (name, loaded) => this.#manage(name, applicationOf(loaded))
+    // The module may import an application.
+    deps.classes.onFailed = (name, error) => {
+      if (this.#isOwn(name) && this.#configOf(name).lifecycle !== 'embedded') void this.#fail(error)
+    }
   }
 
   /** The options of the application that has this process to itself. Undefined: there is none, or it is `embedded`. */
@@ -63,7 +80,7 @@ export class Applications {
     this.#applications.set(name, application)
     application.manager = {
       isManaged: () => this.#configOf(name).lifecycle !== 'embedded',
-      load: (load) => this.#load(load),
+      load: (load) => this.#load(name, load),
       onLoadEnded: (failure) =>
         controlLoop.tell('application-load', {
           class: name,
@@ -71,8 +88,14 @@ export class Applications {
         }),
       untilResponsesEnd: () => this.untilResponsesEnd(),
     }
-    if (this.#isIsolated && this.#configOf(name).isolation === 'process') this.#ownClass = name
+    if (this.#isOwn(name)) this.#ownClass = name
     controlLoop.tell('application', { isLoading: false })
+    if (application.isLoadedEarly && name === this.#ownClass && this.own) {
+      this.#adopt()
+        .listen()
+        .catch((error: unknown) => this.#fail(error))
+      application.manager.onLoadEnded(undefined)
+    }
     if (application.isLoadedEarly && this.#configOf(name).lifecycle === 'stop-first') {
       log.warn(
         { class: name },
@@ -81,34 +104,86 @@ export class Applications {
     }
   }
 
+  #isOwn(name: string): boolean {
+    return this.#isIsolated && this.#configOf(name)?.isolation === 'process'
+  }
+
   #configOf(name: string): ClassConfig {
     const config = this.#deps.classes.configs.get(name) ?? this.#configs.get(name)!
     this.#configs.set(name, config)
     return config
   }
 
-  async #load<T>(load: () => Promise<T>): Promise<T> {
+  async #load<T>(name: string, load: () => Promise<T>): Promise<T> {
     await this.#predecessor
-    const { promise, reject } = Promise.withResolvers<never>()
-    this.#loads.add(reject)
+    if (name !== this.#ownClass) return load()
+    if (this.#failure) throw this.#failure.error
     try {
-      return await Promise.race([load(), promise])
-    } finally {
-      this.#loads.delete(reject)
+      return await this.#adopt().load(load)
+    } catch (error) {
+      void this.#fail(error)
+      throw error
+    }
+  }
+
+  #adopt(): OwnApplication {
+    this.#ownApplication ??= new OwnApplication(
+      {
+        untilResponsesEnd: () => this.untilResponsesEnd(),
+        onClose: () => void this.#onServerClosed(),
+        onFailed: (error) => void this.#fail(error),
+      },
+      this.#applications.get(this.#ownClass!)!,
+    )
+    return this.#ownApplication
+  }
+
+  async #fail(error: unknown): Promise<void> {
+    if (this.#failure) return
+    const { clock, log, worker } = this.#deps
+    this.#failure = { error }
+    log.error({ err: error }, 'the code of a worker has failed to start, so its process ends')
+    await sleep(clock, REPORT_MS)
+    // A deploy takes the worker back to the old code, with the requests that wait.
+    while (isHeld(worker())) await sleep(clock, POLL_MS)
+    this.onFailed?.()
+  }
+
+  /** New requests go to a new process, while this one finishes its responses. */
+  async #onServerClosed(): Promise<void> {
+    if (this.#isSignalled || !this.own) return
+    const { clock, controlLoop, log, worker, release } = this.#deps
+    this.hasClosed = true
+    if (this.#hasLeft) return
+    log.warn({ class: this.#ownClass }, 'an application has closed its server, so it restarts')
+    controlLoop.tell('application-closed', {})
+    // The worker must not leave within the code of its application.
+    await Promise.resolve()
+    while (!this.#hasLeft) {
+      const open = worker()
+      if (open && !isHeld(open)) {
+        closeClients(open)
+        release(open)
+      }
+      await sleep(clock, POLL_MS)
     }
   }
 
   /** The application exits. Returns whether it was loading: then a move or a request should learn the reason first. */
-  failLoads(error: Error): boolean {
-    for (const reject of this.#loads) reject(error)
-    return this.#loads.size > 0
+  failLoad(error: Error): boolean {
+    return this.#ownApplication?.failLoad(error) === true
+  }
+
+  /** An exception or a rejection that would end `node server.js`. */
+  onUnhandled(error: unknown): void {
+    if (!this.#isSignalled) this.#ownApplication?.onUnhandled(error)
   }
 
   /** The worker is about to move here. With `start-first`, loads its application while the old copy serves. */
   async prepare(id: WorkerId): Promise<void> {
     const { clock, controlLoop } = this.#deps
     const application = this.#applications.get(id.class)
-    if (!application || application.server) return
+    if (!application) return
     const { lifecycle, requestTimeoutMs, file } = this.#configOf(id.class)
     if (lifecycle !== 'start-first') return
     const late = Promise.withResolvers<never>()
@@ -148,6 +223,7 @@ export class Applications {
   /** The worker has left the process, or the process ends. */
   onLeft(worker: OpenWorker): void {
     if (!worker.isApplication) return
+    this.#hasLeft = true
     if (worker.stopsFirst) this.#ending = worker
     const closing = Promise.race([
       worker.instance.closeWebSockets(),
@@ -175,6 +251,10 @@ export class Applications {
     }
     // A third copy waits only for this process.
     await Promise.all([this.#webSockets, this.#predecessor])
+    // The class may have been `embedded` when its application loaded.
+    if (!this.#ownApplication) await this.#adopt().listen()
+    this.#ownApplication!.beginEnd()
+    this.#isSignalled = true
   }
 
   async untilResponsesEnd(): Promise<void> {
@@ -184,6 +264,11 @@ export class Applications {
     // A link sends its last bytes in a later round of the event loop.
     await setTimeout(POLL_MS)
   }
+}
+
+/** Whether the worker moves, or waits for a move. */
+function isHeld(worker: OpenWorker | undefined): boolean {
+  return worker !== undefined && (worker.isPaused || worker.onLost !== undefined)
 }
 
 function closeClients({ sessions }: OpenWorker): void {

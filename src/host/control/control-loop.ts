@@ -97,6 +97,8 @@ export interface ServedToHost extends ServedToChild<HostStats, HostFindings> {
   application(params: { readonly isLoading: boolean }): void
   /** The loader function of an application has ended. */
   'application-load'(load: ApplicationLoad): void
+  /** The application of the process has closed its server by itself. */
+  'application-closed'(params: object): void
   /** See `Store.onTrouble`. */
   'store-trouble'(params: { readonly trouble: StoreTrouble }): void
 }

@@ -22,6 +22,7 @@ export class ClassLoader {
   readonly failed: FailedModules
   /** Called with each class before its first use. */
   onLoaded: ((name: string, loaded: WorkerClass) => void) | undefined
+  onFailed: ((name: string, error: unknown) => void) | undefined
   #configs: ReadonlyMap<string, ClassConfig>
   readonly #loaded = new Map<string, Promise<WorkerClass>>()
   /** The classes that have finished loading. */
@@ -98,6 +99,7 @@ export class ClassLoader {
         (error: unknown) => {
           this.#loaded.delete(name)
           this.failed.add(name, toAriesError(error).message)
+          this.onFailed?.(name, error)
         },
       )
     }

@@ -17,6 +17,11 @@ export function giveUp(worker: OpenWorker, hung: readonly Turn[], words: string)
   return turns
 }
 
+/** With `start-first`, a request stays with the old copy of its application, however slow it is. */
+function holdsMove(worker: OpenWorker, turn: Turn): boolean {
+  return worker.stopsFirst || !worker.mayDetach(turn)
+}
+
 export interface HurryOrder {
   /** The turns of all classes get `HUNG_MS`. */
   readonly isForced: boolean
@@ -63,13 +68,15 @@ export class HungTurns {
     if (worker.background.runningMs(nowMs) >= SLOW_MS) this.#reportOf(worker)
     if (worker.turnMs < SLOW_MS) return
     for (const turn of worker.running.all)
-      if (nowMs - turn.startedMs >= SLOW_MS) this.#slow.set(turn, worker)
+      if (nowMs - turn.startedMs >= SLOW_MS && holdsMove(worker, turn)) this.#slow.set(turn, worker)
   }
 
   sweep(worker: OpenWorker, nowMs: number): void {
     const limitMs = this.#isForced ? HUNG_MS : this.#limitsMs.get(worker.id.class)
     if (limitMs === undefined) return
-    const hung = worker.running.all.filter(({ startedMs }) => nowMs - startedMs >= limitMs)
+    const hung = worker.running.all.filter(
+      (turn) => nowMs - turn.startedMs >= limitMs && holdsMove(worker, turn),
+    )
     if (hung.length === 0) return
     if (!worker.isPaused) {
       worker.pause(() => undefined)

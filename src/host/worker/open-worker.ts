@@ -440,7 +440,7 @@ export class OpenWorker {
 
   #noteIfLong(turn: Turn): void {
     const nowMs = this.#deps.clock.nowMs()
-    if (nowMs - turn.startedMs < LONG_EVENT_MS || this.#mayDetach(turn)) return
+    if (nowMs - turn.startedMs < LONG_EVENT_MS || this.mayDetach(turn)) return
     this.#longEvents ??= new LongEvents()
     this.#longEvents.ended(turn.startedMs, nowMs)
   }
@@ -448,7 +448,7 @@ export class OpenWorker {
   /** The worker has left, and the old copy of its application serves the request. False: it cannot. */
   runDetached(mail: Mail): boolean {
     const turn = new Turn(mail, this.name, this.#deps.clock.nowMs(), 'event')
-    if (!this.#mayDetach(turn) || !this.instance.isStarted) return false
+    if (!this.mayDetach(turn) || !this.instance.isStarted) return false
     turn.seq = this.seq
     const run = async (): Promise<unknown> => currentTurn.run(turn, this.instance.run, turn)
     run().then(
@@ -699,7 +699,7 @@ export class OpenWorker {
 
   /** The running events that a move has to wait for. */
   get bindingEvents(): readonly Turn[] {
-    return this.running.concurrent.filter((turn) => !this.#mayDetach(turn))
+    return this.running.concurrent.filter((turn) => !this.mayDetach(turn))
   }
 
   /** Whether long events keep following each other, so that only a pause ends them. */
@@ -710,7 +710,7 @@ export class OpenWorker {
   }
 
   /** An application uses no state of its worker, except for the reply to an `Idempotency-Key`. */
-  #mayDetach({ mail }: Turn): boolean {
+  mayDetach({ mail }: Turn): boolean {
     return mail.kind === 'request' && !mail.keyed && this.isApplication
   }
 
@@ -819,7 +819,7 @@ export class OpenWorker {
 
   #detachRequests(): void {
     const { concurrent } = this.running
-    for (const turn of concurrent.filter((each) => this.#mayDetach(each))) {
+    for (const turn of concurrent.filter((each) => this.mayDetach(each))) {
       concurrent.splice(concurrent.indexOf(turn), 1)
       turn.sample?.discard()
       turn.isDetached = true

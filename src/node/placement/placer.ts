@@ -191,6 +191,12 @@ export class Placer {
     return decision.chosen === undefined ? whyNone(decision) : undefined
   }
 
+  /** Whether another node would accept the worker now. */
+  isTakenElsewhere(id: WorkerId): boolean {
+    const refused = new Map([[this.#init.node, 'it is this node']])
+    return this.#decide(id, 'create', refused).chosen !== undefined
+  }
+
   /** Like `place`, for a worker whose owner is gone. Chooses its standby if its class has one. */
   failover(id: WorkerId, lastOwner: string, refused: Refusals = new Map()): Decision {
     const decision = this.#decide(id, 'failover', refused)

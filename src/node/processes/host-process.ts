@@ -3,6 +3,7 @@ import { availableParallelism } from 'node:os'
 import { entryUrl, SEMI_SPACE_MB } from '../../base/child-process.ts'
 import { AriesError } from '../../base/errors.ts'
 import { formatWorkerId, type WorkerId } from '../../base/identity.ts'
+import { killGroup } from '../../base/kill-group.ts'
 import { addLimitCount, limitReached } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
 import { oomKills } from '../../base/oom-killer.ts'
@@ -126,6 +127,8 @@ interface HostInit {
   readonly memoryMb: number
   /** The only worker that may run in the process. Undefined: the process is shared. */
   readonly onlyWorker?: WorkerId
+  /** The process leads a group, so that the children of an application can end with it. */
+  readonly hasOwnGroup?: boolean
 }
 
 /** The control loop's side of one host process: calls, events and the latest statistics. */
@@ -151,6 +154,11 @@ export class HostProcess extends ServerProcess<HostMethods> {
   hasApplication = false
   /** A move waits for that application to load here. */
   isLoadingApplication = false
+  /** How the last load of an application has ended. */
+  applicationLoad: ApplicationLoad | undefined
+  /** The id of its process group. 0: it has none of its own. */
+  #group = 0
+  readonly #hasOwnGroup: boolean
   /** As of its last report. */
   slowTurns: readonly SlowTurns[] = []
   /** The process crashed because of the code in it, or had to be killed because of it. */
@@ -195,6 +203,7 @@ export class HostProcess extends ServerProcess<HostMethods> {
       role: 'host',
       entry: entryUrl('host/main.ts'),
       execArgv: hostFlags(init.memoryMb),
+      detached: init.hasOwnGroup === true,
       files: [image, recordFile, 'pipe'],
       setup: init.setup,
       onMessage: () => this.#heard(),
@@ -202,6 +211,7 @@ export class HostProcess extends ServerProcess<HostMethods> {
     })
     this.id = init.setup.host
     this.onlyWorker = init.onlyWorker
+    this.#hasOwnGroup = init.hasOwnGroup === true
     this.#classes = init.setup.classes.map(([name]) => name)
     this.#heapBytesMax = Math.round(HEAP_USABLE * init.memoryMb * 2 ** 20)
     this.#log = deps.log
@@ -245,7 +255,13 @@ export class HostProcess extends ServerProcess<HostMethods> {
         this.hasApplication = true
         this.isLoadingApplication = isLoading
       },
-      'application-load': (load) => events.applicationLoad?.(load),
+      'application-load': (load) => {
+        this.applicationLoad = load
+        events.applicationLoad?.(load)
+      },
+      'application-closed': () => {
+        this.crashed = true
+      },
       limit: addLimitCount,
       turns: ({ tallies }) => deps.onTurns?.(init.generation, tallies),
       printed: ({ lines }) => events.printed(lines),
@@ -269,6 +285,10 @@ export class HostProcess extends ServerProcess<HostMethods> {
     return this.stats.awake + this.sentSince
   }
 
+  get awaitsApplication(): boolean {
+    return this.hasApplication && this.applicationLoad === undefined
+  }
+
   get isSilent(): boolean {
     return this.silentMs >= SILENT_MS
   }
@@ -280,6 +300,7 @@ export class HostProcess extends ServerProcess<HostMethods> {
 
   override async start(): Promise<void> {
     await super.start()
+    if (this.#hasOwnGroup) this.#group = this.pid
     this.silentMs = 0
     this.pipe
       ?.on('error', () => undefined)
@@ -434,6 +455,7 @@ export class HostProcess extends ServerProcess<HostMethods> {
   }
 
   #down(how: string, ranMs: number, signal: NodeJS.Signals | null): void {
+    if (this.#group !== 0 && this.hasApplication) killGroup(this.#group)
     const hasExited = signal === null && this.hasApplication && !this.retiring
     this.crashed ||= CRASHES.has(signal) || (hasExited && this.onlyWorker !== undefined)
     // V8 aborts when the heap is full. Only its output tells that from an abort of native code.

@@ -77,6 +77,8 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
   readonly #starts = new Map<number, Promise<HostProcess>>()
   /** The last load of each application on this node, by class. It outlasts the process of an isolated worker. */
   readonly #applicationLoads = new Map<string, ApplicationLoad & { readonly generation: number }>()
+  /** The classes whose applications have been told that the node stops. */
+  readonly #stoppedApplications = new Set<string>()
   #hasHadWorker = false
   /** When the incarnation was last confirmed, by the machine's clock. */
   #readLeaseMs: number | undefined
@@ -101,6 +103,8 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
     this.quarantine = new Quarantine(deps)
     this.#isolated = new IsolatedHosts(deps, {
       start: async (id, generation) => {
+        if (this.#stoppedApplications.has(id.class))
+          throw new AriesError('ARIES_E_NO_TARGET', 'the node is stopping')
         const host = this.create(generation, id)
         await this.launch(host)
         this.#mustBeWanted(host)
@@ -304,12 +308,30 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
   /** The options of the application that has the process to itself, and gets SIGTERM before the process ends. */
   applicationOf({ onlyWorker, hasApplication }: HostProcess): ClassConfig | undefined {
     const config = hasApplication ? this.#init.classes().get(onlyWorker?.class ?? '') : undefined
-    return isIsolated(config) && config?.lifecycle !== 'embedded' ? config : undefined
+    return mayBeApplication(config) ? config : undefined
   }
 
   /** Whether the next copy of its application waits for the end of the process. */
   stopsFirst(host: HostProcess): boolean {
     return this.applicationOf(host)?.lifecycle === 'stop-first'
+  }
+
+  /** The last load of the class's application on this node, if that has failed with the accepted code, and ended its process. */
+  failedLoadOf(name: string): ApplicationLoad | undefined {
+    const load = this.#applicationLoads.get(name)
+    const hasFailed = load?.error !== undefined && load.generation === this.generation
+    return hasFailed && mayBeApplication(this.#init.classes().get(name)) ? load : undefined
+  }
+
+  /** Applications end first, because they may save in the workers of the other processes. */
+  override async stop(graceMs: number, keepsSessions = false): Promise<void> {
+    const applications = this.all.filter((host) => this.applicationOf(host))
+    for (const host of applications) {
+      host.retiring = true
+      this.#stoppedApplications.add(host.onlyWorker!.class)
+    }
+    if (applications.length > 0) await this.stopThese(applications, graceMs, keepsSessions)
+    await super.stop(graceMs, keepsSessions)
   }
 
   override graceOf(host: HostProcess, graceMs: number): number {
@@ -432,14 +454,20 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
     }
     return new HostProcess(
       this.deps,
-      { setup, generation, memoryMb, ...(onlyWorker && { onlyWorker }) },
+      {
+        setup,
+        generation,
+        memoryMb,
+        hasOwnGroup: mayBeApplication(config),
+        ...(onlyWorker && { onlyWorker }),
+      },
       {
         ...this.#events,
         down: this.#down.bind(this),
         applicationLoad: (load) => {
           const before = this.#applicationLoads.get(load.class)
-          if (before?.generation === generation && before.error === load.error) return
           this.#applicationLoads.set(load.class, { ...load, generation })
+          if (before?.generation === generation && before.error === load.error) return
           this.current?.loadOutcome.forget()
         },
       },
@@ -541,4 +569,9 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
     if (replacements.size > REPLACEMENTS_MAX) replacements.delete(replacements.keys().next().value!)
     for (const host of this.siblings()) this.quarantine.recordRunning(host)
   }
+}
+
+/** Whether an application of this class would have a process to itself, and live there as under a process manager. */
+function mayBeApplication(config: ClassConfig | undefined): boolean {
+  return isIsolated(config) && config?.lifecycle !== 'embedded'
 }

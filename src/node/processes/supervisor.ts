@@ -140,9 +140,17 @@ export abstract class Supervisor<Methods extends ChildMethods, P extends ServerP
     this.isStopping = true
     this.#nextStart?.cancel()
     this.#listener?.close()
+    await this.stopThese(this.all, graceMs, keepsSessions)
+  }
+
+  protected async stopThese(
+    some: readonly P[],
+    graceMs: number,
+    keepsSessions: boolean,
+  ): Promise<void> {
     const stop = (process: P): Promise<void> =>
       process.stop(keepsSessions ? this.graceOf(process, graceMs) : graceMs, keepsSessions)
-    await Promise.all(this.all.map(stop))
+    await Promise.all(some.map(stop))
   }
 
   /** How long the process may take to end if its responses get `graceMs`. */
