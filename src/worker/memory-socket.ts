@@ -131,7 +131,7 @@ export class MemorySocket extends Socket {
     const hasRoom = other.destroyed || bytes.length === 0 || other.push(bytes)
     if (this.untilSent && other.response?.complete) {
       this.#sending ??= this.untilSent()
-      void this.#sending.then(() => done())
+      void this.#sending.then(() => process.nextTick(done))
     } else if (hasRoom) process.nextTick(done)
     // 'drain' and 'finish' belong to the context of the writer, not to that of the reader.
     else other.#resume = AsyncResource.bind(done)
