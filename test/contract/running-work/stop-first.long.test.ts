@@ -35,14 +35,15 @@ const serves = (release: string): Promise<void> =>
   until(`"${release}" serves`, async () => (await get(web, '/')) === release, PATIENCE_MS)
 
 /** A payment tells when it has begun, and when it has taken longer than a rollback may leave its worker in place. */
-function write(release: string, atSignal = 'process.exit()'): void {
+function write(release: string, atSignal = 'process.exit()', atLoad = ''): void {
   fleet.write({
     'app.js': `import { existsSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:http'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { workerFromNode } from 'aries'
 const file = (name) => '${fleet.root}/' + name
-export default workerFromNode(() => {
+export default workerFromNode(async () => {
+  ${atLoad}
   const server = createServer(async ({ url }, response) => {
     if (url === '/stream') return response.write('first')
     const [, name] = url.split('/pay/')
@@ -134,4 +135,19 @@ await t.test('a deadline shortens the stop of the node, and the application save
   await serves('stays')
   t.match(await fleet.aries('restart', 'n1', '--finish-timeout', '0'), { code: 0 })
   t.equal(readFileSync(fileOf('saved'), 'utf8'), 'saved')
+})
+
+await t.test('with `start-first`, no rollback gives up a slow request', async (t) => {
+  fleet.write({ 'config/aries.yaml': configOf('1h').replace('stop-first', 'start-first') })
+  // After the payment has begun, this release loads until that payment is slow.
+  const loads = `while (existsSync(file('old.begun')) && !existsSync(file('old.slow'))) await sleep(100)`
+  write('slow start', 'process.exit()', loads)
+  await fleet.push()
+  await serves('slow start')
+  await pushTypo()
+  const { answer } = await beginPayment('old')
+  t.match(await fleet.aries('rollback', '--force'), { code: 0 })
+  writeFileSync(fileOf('old.paid'), '')
+  t.equal(await answer, 'typo')
+  t.equal(await get(web, '/'), 'slow start')
 })
