@@ -41,6 +41,7 @@ export const BENCHMARKS: readonly (Program & { readonly minutes: number })[] = [
   bench('backup', 13, 'commits during a backup and beside a large neighbour, in both stores'),
   bench('outage', 2, '10,000 open workers and 5,000 WebSockets while PostgreSQL is away'),
   bench('push', 5, 'pushes and a rollback of a large project, under load (root)'),
+  bench('application', 1, 'requests to Express as one worker, beside another checkout'),
   bench('long-answers', 14, 'answers of four minutes through a deploy, a drain and a restart'),
   bench('hocuspocus', 2, 'lost edits of a Hocuspocus server in ten deploys'),
   bench('moves', 25, 'live moves, their neighbours, and workers whose process is killed'),
