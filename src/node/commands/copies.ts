@@ -69,7 +69,7 @@ export class Copies {
   #phase: 'new' | 'running' | 'leaving' | 'ending' = 'new'
   #deadlineMs = Number.POSITIVE_INFINITY
   #timer: TimerHandle | undefined
-  #roundMs = 0
+  #agedMs = 0
 
   constructor(deps: CopiesDeps, init: CopiesInit) {
     this.#deps = deps
@@ -131,6 +131,7 @@ export class Copies {
   }
 
   answer(question: CopiesQuestion): Promise<CopyList> {
+    this.#ageFronts()
     this.#fronts.onQuestion(question)
     for (const code of this.#all) {
       const work = code.seats.flatMap(({ copy }) => (copy && question.work[copy.id]) ?? [])
@@ -198,14 +199,18 @@ export class Copies {
       this.#fronts.answerAll()
     }
     if (this.#isDrained) this.#drain ??= { version: this.#fronts.version, left: new Set() }
+    this.#ageFronts()
     this.#schedule()
+  }
+
+  #ageFronts(): void {
+    const [lastMs, nowMs] = [this.#agedMs, this.#deps.clock.nowMs()]
+    this.#agedMs = nowMs
+    this.#fronts.age(Math.min(nowMs - lastMs, ROUND_MS.settled))
   }
 
   #schedule(): void {
     const { clock } = this.#deps
-    const [lastMs, nowMs] = [this.#roundMs, clock.nowMs()]
-    this.#roundMs = nowMs
-    this.#fronts.age(Math.min(nowMs - lastMs, ROUND_MS.settled))
     this.#timer?.cancel()
     const isOver = this.#phase === 'ending' && !this.all.some(({ hasCopies }) => hasCopies)
     const isIdle = isOver || this.#all.size + this.#fronts.count === 0
