@@ -312,15 +312,18 @@ export class Copies {
     const copies = this.all.flatMap((code) =>
       code.seats.flatMap((seat) => (seat.isReady ? this.#listed(code, seat) : [])),
     )
-    const namesWith = (holds: (seat: Seat) => boolean): string[] =>
+    // New code that fails to start is given up, and the accepted code then serves again.
+    const hasFailed = ({ failure }: Seat, code: CommandCode): boolean =>
+      failure !== undefined && (this.accepted.codes.get(code.name) ?? code) === code
+    const namesWith = (holds: typeof hasFailed): string[] =>
       this.all
-        .filter((code) => this.isWanted(code) && code.seats.some(holds))
+        .filter((code) => this.isWanted(code) && code.seats.some((seat) => holds(seat, code)))
         .map(({ name }) => name)
     return {
       relayPort: this.#deps.runner.port,
       copies,
-      coming: namesWith(({ isReady, failure }) => !isReady && !failure),
-      failed: namesWith(({ failure }) => failure !== undefined),
+      coming: namesWith((seat, code) => !seat.isReady && !hasFailed(seat, code)),
+      failed: namesWith(hasFailed),
     }
   }
 
