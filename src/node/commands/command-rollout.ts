@@ -65,7 +65,7 @@ export class CommandRollout {
 
   /** Replaces the copies of the commands with `stop-first`. `isUrgent`: the old copies stop serving at once. */
   async switchOver(isUrgent: () => boolean): Promise<void> {
-    for (const old of this.#old) old.isUrgent = isUrgent
+    for (const code of this.#earlier) code.isUrgent = isUrgent
     this.#next.isSwitched = true
     await this.#untilReady()
   }
@@ -90,7 +90,7 @@ export class CommandRollout {
     const copies = this.#copies
     if (copies.next !== this.#next) return
     for (const fresh of this.#fresh) fresh.isUrgent = () => true
-    for (const old of this.#old) old.isUrgent = () => false
+    for (const code of this.#earlier) code.isUrgent = () => false
     copies.next = undefined
     copies.round()
   }
@@ -105,6 +105,13 @@ export class CommandRollout {
         () => !this.#old.some((old) => copies.stopsFirst(old.name) && isComing(old)),
       )
     await copies.untilKnown()
+  }
+
+  /** The old code, and the code before it that still has copies. */
+  get #earlier(): CommandCode[] {
+    const isEarlier = (code: CommandCode): boolean =>
+      this.#fresh.some((fresh) => fresh !== code && fresh.name === code.name)
+    return this.#copies.all.filter(isEarlier)
   }
 
   async #untilReady(): Promise<void> {

@@ -281,6 +281,11 @@ export class Copies {
     const others = this.all.filter((other) => other !== code && other.name === code.name)
     const isAwaited = this.stopsFirst(code.name) && others.some((other) => this.isWanted(other))
     const isLast = this.#phase === 'ending' && !this.#drain?.left.has(code.name)
+    const isAccepted = this.accepted.codes.get(code.name) === code
+    const isUrgent = code.isUrgent() || Number.isFinite(this.#deadlineMs)
+    // Its successor cannot start before the copies of earlier deploys have ended.
+    const isEarly = others.some((other) => other.hasCopies && !this.isWanted(other))
+    if (isAccepted && isAwaited && isEarly && !isUrgent && copy.closedMs === undefined) return
     const isTooOld =
       others.filter((each) => each.generation > code.generation).length > GENERATIONS_MAX
     const isCounted = copy.countedFrom !== undefined && this.#fronts.haveSeen(copy.countedFrom)
@@ -290,8 +295,8 @@ export class Copies {
       closedMs: copy.closedMs,
       endMs: isTooOld ? copy.unwantedMs + GRACE_MS : this.#endOf(copy.unwantedMs),
       isDeadline: Number.isFinite(deadlineMs),
-      isIrreplaceable: isAwaited || (isLast && this.accepted.codes.get(code.name) === code),
-      isUrgent: code.isUrgent() || Number.isFinite(this.#deadlineMs),
+      isIrreplaceable: isAccepted ? isAwaited || isLast : isAwaited && isUrgent,
+      isUrgent,
       work: isCounted ? this.#fronts.workAt(copy.id) : undefined,
     })
     if (step === 'close' || step === 'reopen') {
