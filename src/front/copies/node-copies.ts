@@ -90,16 +90,15 @@ export class NodeCopies {
   /** A removed route may still have responses, so the questions go on while the node has copies. */
   async #follow(node: string, onAsked: () => void): Promise<void> {
     const { membership, clock } = this.#deps
-    let seen = 0
     for (let member = membership.member(node); member; member = membership.member(node)) {
       const list = this.#lists.get(node)
       if (this.#isStopped || (this.#servedMs.size === 0 && !list?.copies.length)) break
       try {
         if (isDead(member)) throw new Error('the node is dead')
         const { work, isComplete } = await this.#count(list?.copies.map(({ id }) => id) ?? [])
-        if (isComplete) seen = list?.version ?? 0
+        const known = list?.version ?? 0
         if (this.#isStopped) break
-        await this.#ask(member, { seen, known: list?.version ?? 0, work })
+        await this.#ask(member, { seen: isComplete ? known : 0, known, work })
       } catch {
         if (!isSeen(member)) this.#lists.delete(node)
         onAsked()
