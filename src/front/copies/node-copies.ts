@@ -163,8 +163,10 @@ export class NodeCopies {
       const has = (part: 'coming' | 'failed'): boolean =>
         [...this.#lists.values()].some((list) => list[part].includes(name))
       const url = commandUrl(name)
-      if (servers.get(url)?.some(({ copy }) => !copy.isClosing)) this.#servedMs.set(name, nowMs)
-      else if (has('coming') || (nowMs - servedMs < RETURN_MS && !has('failed'))) awaited.push(url)
+      if (servers.has(url)) this.#servedMs.set(name, nowMs)
+      if (servers.get(url)?.some(({ copy }) => !copy.isClosing)) continue
+      const isRecent = servers.has(url) || nowMs - servedMs < RETURN_MS
+      if (has('coming') || (isRecent && !has('failed'))) awaited.push(url)
     }
     const known = { servers, awaited }
     if (isDeepStrictEqual(known, this.#known)) return
