@@ -135,6 +135,8 @@ export class Probe {
   readonly #suspectNodes = new Set<string>()
   /** The turns of the new code, with those that raised the suspicion. */
   readonly #fresh = new Share()
+  /** The turns of the new code after its trouble has had time to pass. */
+  readonly #late = new Share()
   #badRounds = 0
   #lastBadMs: number
 
@@ -164,6 +166,7 @@ export class Probe {
       this.#lastBadMs = nowMs
     }
     if (side === 'new') this.#fresh.add(bad, all)
+    if (side === 'new' && nowMs - this.beganMs >= this.#passingMs) this.#late.add(bad, all)
     if (side === 'new' && this.#totals.old.all === 0) return
     this.#totals[side].add(bad, all)
     const workers = this.#workers[side]
@@ -190,15 +193,14 @@ export class Probe {
     // Alarms that fail are tried again ever more rarely, so they may have only a few bad rounds.
     if (this.isOfNewWork) return failsByItself(this.#fresh, CONVICTING_SURPRISE)
     if (this.#badRounds < BAD_ROUNDS_MIN) return false
-    if (this.#init.isAlone) return this.#isWorseThanPast(nowMs)
+    if (this.#init.isAlone) return this.#isWorse(this.#late, this.#init.history)
     return this.#followsCode(nowMs) || (this.#lastBadMs === nowMs && this.#isWidespread())
   }
 
-  /** Slowness, and failures that begin later, may come from a dependency, so they get time to pass. */
-  #isWorseThanPast(nowMs: number): boolean {
-    const { isFromStart, isLatency, history } = this.#init
-    const isClear = (isFromStart && !isLatency) || nowMs - this.beganMs >= ONE_WAY_MS
-    return isClear && this.#isWorse(this.#fresh, history)
+  /** Slowness, and failures that begin later, may come from a dependency, so they get longer to pass. */
+  get #passingMs(): number {
+    const { isFromStart, isLatency } = this.#init
+    return isFromStart && !isLatency ? LASTING_MS : ONE_WAY_MS
   }
 
   /** Whether the same workers are bad with the new code, and good with the old. */
