@@ -41,6 +41,8 @@ export class NodeCopies {
   readonly #id = randomUUID()
   readonly #network = ownNetwork()
   readonly #lists = new Map<string, CopyList & { readonly isLocal: boolean }>()
+  /** By node: when the last question that it has answered was sent. */
+  readonly #askedMs = new Map<string, number>()
   /** By node: resolves when its first question has been answered or has failed. */
   readonly #followed = new Map<string, Promise<void>>()
   /** By command of the configuration: when it last had a copy, or was added. */
@@ -108,6 +110,7 @@ export class NodeCopies {
       onAsked()
     }
     this.#followed.delete(node)
+    this.#askedMs.delete(node)
     if (!this.#isStopped) this.#lists.delete(node)
     onAsked()
     this.#publish()
@@ -131,9 +134,11 @@ export class NodeCopies {
     counts: { seen: number; known: number; work: Record<string, CopyWork> },
   ): Promise<void> {
     const question = { ...counts, front: this.#id, elsewhere: this.#servedWithout(node) }
+    const askedMs = this.#deps.clock.nowMs()
     const list = await this.#deps.peers.call(node, 'copies', question, {
       timeoutMs: CALL_TIMEOUT_MS,
     })
+    this.#askedMs.set(node, askedMs)
     if (list.version !== this.#lists.get(node)?.version) {
       // The clone of a running machine has the same id of its network. Other systems than Linux have none.
       const isNamedHere = !isAddress(host) && list.network !== ''
@@ -145,13 +150,18 @@ export class NodeCopies {
 
   #servedWithout(node: string): string[] {
     const unhealthy = this.#deps.unhealthy()
-    const others = [...this.#lists].filter(
-      ([id]) => id !== node && this.#deps.membership.member(id)?.state === 'alive',
-    )
+    const others = [...this.#lists].filter(([id]) => id !== node && this.#isCurrent(id))
     const serving = others
       .flatMap(([, { copies }]) => copies)
       .filter(({ id, weight, isClosing }) => weight > 0 && !isClosing && !unhealthy.has(id))
     return [...new Set(serving.map(({ command }) => command))]
+  }
+
+  /** Whether the node still waits for this process before it ends a copy. */
+  #isCurrent(node: string): boolean {
+    const { membership, clock } = this.#deps
+    const ageMs = clock.nowMs() - this.#askedMs.get(node)!
+    return membership.member(node)?.state === 'alive' && ageMs < CALL_TIMEOUT_MS
   }
 
   #publish(): void {
