@@ -21,6 +21,8 @@ import type { Copy, Seat } from './seat.ts'
 const ROUND_MS = { changing: 50, settled: 500 }
 /** How long a front's question waits for a change. Its next question brings new counts. */
 const HOLD_MS = { closing: 100, deploying: 400, settled: 1_000 }
+/** A front with a hung shard goes on asking, but never confirms a list. */
+const KNOWN_MS_MAX = 10_000
 /** What responses get when the node must end. */
 const HURRIED_MS = 3_000
 
@@ -153,11 +155,13 @@ export class Copies {
     for (this.round(); !condition(); this.round()) await sleep(this.#deps.clock, ROUND_MS.changing)
   }
 
-  /** Resolves when no front sends requests by an older list. */
+  /** Resolves when no front sends requests by an older list, or after some seconds. */
   untilKnown(): Promise<void> {
     this.round()
     const { version } = this.#fronts
-    return this.until(() => this.#fronts.haveSeen(version))
+    const { clock } = this.#deps
+    const endMs = clock.nowMs() + KNOWN_MS_MAX
+    return this.until(() => this.#fronts.haveSeen(version) || clock.nowMs() >= endMs)
   }
 
   /** Call it when the node is drained. Resolves with the commands that no other node serves, when the others have ended. */
