@@ -4,6 +4,8 @@
 const LAST_MS = 1_000
 /** How long requests wait at the fronts for the last responses of a copy that nothing can replace meanwhile. */
 const PAUSE_MS = { usual: 30_000, urgent: 5_000 }
+/** Such a copy serves again if a front has not counted for this long. A node forgets a dead front sooner. */
+const UNCOUNTED_MS = 10_000
 
 export interface ClosingFacts {
   readonly nowMs: number
@@ -30,7 +32,8 @@ export function closingStep(facts: ClosingFacts): ClosingStep {
   const mayLinger = isIrreplaceable && !isUrgent && nowMs < endMs
   if (closedMs === undefined) return !mayLinger || work?.long === 0 ? 'close' : 'wait'
   if (work?.running === 0) return 'stop'
-  if (mayLinger) return work !== undefined && work.long > 0 ? 'reopen' : 'wait'
+  const mayLast = work ? work.long > 0 : nowMs >= closedMs + UNCOUNTED_MS
+  if (mayLinger) return mayLast ? 'reopen' : 'wait'
   const pauseEndMs = closedMs + PAUSE_MS[isUrgent ? 'urgent' : 'usual']
   const lastMs = !isIrreplaceable ? endMs : isDeadline ? Math.min(endMs, pauseEndMs) : pauseEndMs
   return nowMs >= Math.max(lastMs, closedMs + LAST_MS) ? 'cut' : 'wait'
