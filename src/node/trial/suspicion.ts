@@ -24,6 +24,8 @@ const SLOW_PART = 0.1
 const SLOW_BUCKET_MIN = 3
 /** Fewer successful turns of the old code say nothing of its speed. */
 const OLD_TURNS_MIN = 10
+/** Code that runs alone is bad from its start if it is suspected so soon, or if this part of its turns is bad. */
+const AT_START = { ms: 10_000, rate: 1 / 2 }
 
 export type Measure = 'failures' | 'latency'
 
@@ -68,6 +70,7 @@ export class Suspicion {
   /** The first bucket of slow turns. It does not change during a probe. */
   #slowBucket: number | undefined
   #newTurns = 0
+  #firstNewMs: number | undefined
 
   constructor(measure: Measure, old: Yardstick) {
     this.measure = measure
@@ -88,6 +91,7 @@ export class Suspicion {
     this.probe?.add({ worker, node, side }, bad, turns, nowMs)
     if (side === 'old') return
     this.#newTurns += turns
+    this.#firstNewMs ??= nowMs
     if (bad > 0 && this.measure === 'failures') this.error ??= tally.error
     const own = worker === undefined ? undefined : this.#old.byWorker.get(worker)
     const oldRate = Math.max(
@@ -135,7 +139,10 @@ export class Suspicion {
     const isLatency = this.measure === 'latency'
     // An application can be undone, so its trouble counts even if some first turns went well.
     const startPart = how.isApplication || how.isAlone ? 1 / 2 : 1
-    const isFromStart = (this.#streaks.get('')?.all ?? -1) >= startPart * this.#newTurns
+    // One stray failure keeps a streak alive for long.
+    const isEarly = nowMs - this.#firstNewMs! <= AT_START.ms || suspicious.rate >= AT_START.rate
+    const isFromStart =
+      (isEarly || !how.isAlone) && (this.#streaks.get('')?.all ?? -1) >= startPart * this.#newTurns
     const isOneWay = how.isOneWay || how.isApplication === true
     this.probe ??= new Probe(
       { ...how, isOneWay, isLatency, isFromStart, isOfNewWork, suspicious, history, rateMin },
