@@ -1,5 +1,6 @@
 import { addressesArea } from './addresses-area.ts'
 import type { SimArea } from './area.ts'
+import { copiesArea } from './copies/area.ts'
 import { gainArea } from './gain/area.ts'
 import { gossipArea } from './gossip-area.ts'
 import {
@@ -30,6 +31,7 @@ export const areas: readonly SimArea[] = [
   leaveArea,
   ...scriptedAreas,
   pushesArea,
+  copiesArea,
   addressesArea,
   healthyArea,
   hoursArea,

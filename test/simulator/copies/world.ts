@@ -1,0 +1,35 @@
+/** What the parts of the area `copies` share. */
+import type { VirtualClock } from '../../../src/base/virtual-clock.ts'
+import type { Random } from '../../../src/base/world.ts'
+import type { Config } from '../../../src/config/schema.ts'
+import type { MemberState } from '../../../src/gossip/types.ts'
+import type { Network } from '../pushes/network.ts'
+import type { SimNode } from './node.ts'
+import type { Program } from './programs.ts'
+
+export const COMMAND = 'web'
+
+export interface CopyWorld {
+  readonly clock: VirtualClock
+  readonly random: Random
+  readonly network: Network
+  /** The latest process of each node, and what gossip says of it. */
+  readonly nodes: Map<string, SimNode>
+  readonly states: Map<string, MemberState>
+  /** By the id of the copy. */
+  readonly programs: Map<string, Program>
+  readonly finishTimeoutMs: number | undefined
+  /** The seed has no faults. */
+  readonly isQuiet: boolean
+  hasFaults: boolean
+  say(text: string): void
+  count(what: string): void
+  violate(text: string): void
+}
+
+/** The line of its command is its name. A release whose name ends with `!` never becomes ready. */
+export function releaseOf(name: string, lifecycle: string, copies: number): Config {
+  const command = { name: COMMAND, command: name, cwd: '/', lifecycle, copies, startTimeoutMs: 1 }
+  const commands = new Map([[COMMAND, command]])
+  return { codeRelease: name, commands, keys: [], jobs: { output: '/jobs' } } as unknown as Config
+}
