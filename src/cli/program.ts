@@ -344,12 +344,19 @@ request begins a new worker. To keep the state, run \`aries checkpoint\` first.`
     .option('--dry-run', 'only list the files that would go, and those that are left out')
     .option(
       '--trial <duration>',
-      'judge the release by real traffic for this long; 0: no trial (default: deploy.trialMs, or 30s if that is not set)',
+      'judge the release by real traffic for this long; 0: no trial and no push.check (default: deploy.trialMs, or 30s if that is not set)',
       durationOption(TRIAL_MS_MAX),
     )
     .option('--yes', 'do not ask before a route or listener with traffic is removed')
     .option('--force', FORCE_HELP)
     .option('--list-kept', 'name the deleted files that stay public for open pages')
+    .option('--skip-before', 'do not run push.before')
+    .addOption(
+      new Option(
+        '--rerun-before',
+        'run push.before although the outcome of its last run is not known',
+      ).conflicts('skipBefore'),
+    )
     .addOption(FINISH_TIMEOUT)
     .notes(`
 Every member receives and checks the release. If one objects, or the release fails its trial, the cluster

@@ -269,7 +269,8 @@ export class ConfigDocument {
         const keys = ancestors.flatMap((each) => (isPair(each) ? String(each.key) : []))
         const isOfProgram = OF_PROGRAM.test(keys.join(' '))
         const isForShell = isOfProgram && !keys.includes('env') && isPair(ancestors.at(-1))
-        if (env === undefined || isForShell) return
+        // The check gets the variables of the computer that pushes.
+        if (env === undefined || isForShell || keys.join(' ') === 'push check') return
         if (isOfProgram) written = written.replace(PORT, () => '$${PORT}')
         const bare = isResponseBody(ancestors) ? undefined : bareVariable(written, env)
         if (bare !== undefined) {

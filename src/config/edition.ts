@@ -3,9 +3,9 @@
  * other code asks for the edition: it reads the settings.
  */
 import type { Lifecycle } from './schema/classes.ts'
-import type { PushSettings } from './schema/push.ts'
+import type { PushDefaults } from './schema/push.ts'
 
-interface EditionDefaults extends Omit<PushSettings, 'linkedFolders'> {
+interface EditionDefaults extends PushDefaults {
   readonly finishTimeoutMs: number | undefined
   readonly lifecycle: Lifecycle
 }

@@ -5,6 +5,7 @@ import type { NodeCalls } from '../admin/operations.ts'
 import type { TrafficCounts } from '../admin/traffic-info.ts'
 import type { Config } from '../config/schema.ts'
 import type { ClassAtVersion } from '../store/class-version.ts'
+import type { JobProgress, PushJob } from '../wire/job.ts'
 import type { Peers } from '../wire/peers.ts'
 
 /** Keeps a member on the release that its cluster has accepted. */
@@ -29,6 +30,8 @@ export interface Migrations {
   readonly isFinal: boolean
   /** The command accepts the staged release when a front has tried its configuration. Until then, its code can be undone. */
   readonly awaitsFronts: boolean
+  /** A run of `push.check` has failed, so the trial stays in its stage until further runs tell why. */
+  readonly isHeld: boolean
   /** Records that the release may migrate states to these versions. `hasStarted`: see `withMigrations`. */
   add(release: string, versions: readonly ClassAtVersion[], hasStarted: boolean): Promise<void>
   /** Accepts the release, which is about to migrate all other states. Does nothing unless a push has staged the release. */
@@ -68,6 +71,11 @@ export interface NodeCode {
   readonly hasStranded: boolean
   /** The working directories of its jobs and copies. */
   readonly jobFolders: readonly string[]
+  /** See `PushJobs`. */
+  readonly pushJobs: {
+    start(job: PushJob): Promise<void>
+    read(id: string, from: number | undefined): Promise<JobProgress>
+  }
   /** Undoes the running trial, and gives up a deploy whose workers wait. */
   cancel(): void
   /** Ends the running deploy or trial within seconds. */

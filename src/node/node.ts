@@ -340,6 +340,7 @@ export class Node {
         ...jobs.workingDirectories,
         ...this.#parts.copies.all.map(({ config }) => config.cwd),
       ],
+      pushJobs: jobs.ofPushes,
     }
   }
 

@@ -49,8 +49,31 @@ export interface JobInfo extends JobSpec {
   readonly signal: NodeJS.Signals | null
   /** Why it ended or was restarted, if not by itself. */
   readonly why?: string
+  /** It runs `push.before`, and `module` is that command. It ends with the lease of its node, and never runs again. */
+  readonly isOfPush?: boolean
+  /** Such a job was told to end: by an operator, its time limit or the stop of its node. */
+  readonly wasStopped?: boolean
   /** Only in responses, for running jobs whose node responded. */
   readonly usage?: { readonly cpu: number; readonly memoryBytes: number }
+}
+
+/** A run of `push.before`. */
+export interface PushJob {
+  readonly id: string
+  /** The command without the values of variables. */
+  readonly text: string
+  readonly argv: readonly string[]
+  readonly cwd: string
+  readonly env: NodeJS.ProcessEnv
+  readonly timeoutMs: number
+}
+
+export interface JobProgress {
+  readonly job: JobInfo
+  /** A piece of both streams, in base64. */
+  readonly output: string
+  /** Where the next piece begins. */
+  readonly next: number
 }
 
 /** Throws `ARIES_E_BAD_REQUEST`. */

@@ -238,6 +238,8 @@ export interface NodeReport {
   readonly isFinal?: boolean
   /** The push has a configuration that no front has tried yet. */
   readonly awaitsFronts?: boolean
+  /** The push asks for more time in this stage, because a run of `push.check` has failed. */
+  readonly isHeld?: boolean
   readonly hasStoreTrouble: boolean
   /** Its other moves are done, and the remaining moves wait for running responses. */
   readonly isWaiting?: boolean

@@ -104,6 +104,16 @@ t.test(
   },
 )
 
+t.test('a stage goes on while the push holds it at any node', async (t) => {
+  const stages = new Set<string>()
+  const { stage } = run(({ node, stage, nowMs }) => {
+    if (nowMs > 20_000 && nowMs < 200_000) stages.add(stage)
+    return { isHeld: node === 'n2' && nowMs > 20_000 && nowMs < 200_000 }
+  })
+  t.same([...stages], ['share'])
+  t.equal(stage, 'accepted')
+})
+
 t.test('different code on the disks ends the trial before it serves', async (t) => {
   const info = run(({ node, stage }) => {
     t.not(stage, 'share')

@@ -119,7 +119,7 @@ export const EXAMPLES: Readonly<Record<string, string>> = {
   calls: 'calls: { timeoutMs: 5s }',
   move: 'move: { turnBudgetMs: 5s }',
   deploy: 'deploy: { trialMs: 1m }',
-  push: 'push: { linkedFolders: [uploads, .next/cache], keepAssetsMs: 2h }',
+  push: 'push: { before: prisma migrate deploy, check: npm run smoke, linkedFolders: [uploads] }',
   releases: 'releases: { folder: /var/lib/aries }',
   placement: 'placement: { hysteresis: 0.1 }',
   jobs: 'jobs: { folders: [../workers], environment: [DATABASE_URL] }',

@@ -20,6 +20,8 @@ interface Options extends FinishOptions, ConfigOptions {
   readonly dryRun?: boolean
   readonly force?: boolean
   readonly listKept?: boolean
+  readonly skipBefore?: boolean
+  readonly rerunBefore?: boolean
 }
 
 type Commands = Awaited<ReturnType<typeof commands>>
@@ -43,8 +45,10 @@ export async function push(options: Options): Promise<number> {
   if (why !== undefined) throw new AriesError('ARIES_E_CONFIG', why)
   const code = await commands()
   if (options.dryRun) return show(await code.dryRun(configFile, await accessOf(options)), options)
+  const { trial: trialMs, skipBefore, rerunBefore } = options
+  const beforeMode = skipBefore ? 'skip' : rerunBefore ? 'rerun' : 'run'
   return change(options, (access, tools) =>
-    code.push({ configFile, trialMs: options.trial, ...changeOptionsOf(options) }, access, tools),
+    code.push({ configFile, trialMs, beforeMode, ...changeOptionsOf(options) }, access, tools),
   )
 }
 
@@ -102,7 +106,13 @@ async function change(
     const ask = (question: string): Promise<boolean> => confirm(harmless(question), options.yes)
     const keys = async () => ({ keys: access.keys, encryption: 'required' }) as const
     const output = await withDeadline(options, { isAddressed: () => true, keys }, () =>
-      run(access, { remark: say, confirm: ask, signal, ...tools }),
+      run(access, {
+        remark: say,
+        show: (line) => remark(harmless(line)),
+        confirm: ask,
+        signal,
+        ...tools,
+      }),
     ).finally(remarkOnResponses)
     return show(output, options)
   } catch (error) {

@@ -1,7 +1,8 @@
 /** How a pushed project runs on its machines. */
 import { posix } from 'node:path'
 import { z } from 'zod'
-import { quantity, text } from './values.ts'
+import { type CommandLine, commandLine } from './command.ts'
+import { ms, quantity, text } from './values.ts'
 
 const LINKED_FOLDERS_MAX = 32
 const DAYS_30_MS = 30 * 86_400_000
@@ -29,6 +30,24 @@ const linkedFolder = text
 
 export const pushSchema = z
   .strictObject({
+    before: commandLine
+      .optional()
+      .describe(
+        'A command that runs once for each push, on one node and in the new release, before any client meets that release, such as `prisma migrate deploy`. If it fails, the push is refused. A string runs in a shell, and a list does not. Absent: none.',
+      ),
+    beforeTimeoutMs: ms
+      .default(600_000)
+      .describe('Time in milliseconds after which `before` is ended, and counts as failed.'),
+    check: commandLine
+      .optional()
+      .describe(
+        'A test that `aries push` runs again and again on its own computer, such as `npm run smoke`. Exit code 0 is a pass. If it fails beyond chance with the new release, the push is undone. Absent: none.',
+      ),
+    checkTimeoutMs: ms
+      .default(60_000)
+      .describe(
+        'Time in milliseconds after which a run of `check` is killed, and counts as failed.',
+      ),
     linkedFolders: z
       .array(linkedFolder)
       .max(LINKED_FOLDERS_MAX)
@@ -75,8 +94,16 @@ export const pushSchema = z
   .describe('What applies only after `aries push` (docs/reference/releases.md).')
 
 /** `push` with the defaults of the edition. */
-export interface PushSettings {
+export interface PushSettings extends PushDefaults {
   readonly linkedFolders: string[]
+  readonly before: CommandLine | undefined
+  readonly beforeTimeoutMs: number
+  readonly check: CommandLine | undefined
+  readonly checkTimeoutMs: number
+}
+
+/** The settings whose defaults the edition chooses. */
+export interface PushDefaults {
   readonly workingDirectory: 'release' | 'member'
   readonly nodeEnv: string | undefined
   readonly keepAssetsMs: number
@@ -87,10 +114,14 @@ export interface PushSettings {
 
 export function pushSettingsOf(
   written: z.output<typeof pushSchema>,
-  defaults: Omit<PushSettings, 'linkedFolders'>,
+  defaults: PushDefaults,
 ): PushSettings {
   return {
     linkedFolders: linkedPathsOf(written.linkedFolders),
+    before: written.before,
+    beforeTimeoutMs: written.beforeTimeoutMs,
+    check: written.check,
+    checkTimeoutMs: written.checkTimeoutMs,
     workingDirectory: written.workingDirectory ?? defaults.workingDirectory,
     nodeEnv: written.nodeEnv ?? defaults.nodeEnv,
     keepAssetsMs: written.keepAssetsMs ?? defaults.keepAssetsMs,

@@ -120,6 +120,11 @@ export class Rollout {
     return this.#deps.migrations()?.awaitsFronts === true
   }
 
+  /** See `Migrations`. */
+  get isHeld(): boolean {
+    return this.#deps.migrations()?.isHeld === true
+  }
+
   /** The classes and tasks that a pushed release adds. Old processes run them, too, but with the new modules. */
   get added(): string[] {
     const { hosts, images } = this.#deps

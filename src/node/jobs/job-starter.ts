@@ -7,7 +7,7 @@ import { JOBS_LIMIT_MAX, type JobInfo } from '../../wire/job.ts'
 import { findModule } from './job-folders.ts'
 import { nextJobs } from './job-queue.ts'
 import type { JobEntry, JobTable } from './job-table.ts'
-import { mayRunAgain, type OwnJobs } from './own-jobs.ts'
+import { isOrphaned, lostJob, mayRunAgain, type OwnJobs } from './own-jobs.ts'
 
 const CHECK_INTERVAL_MS = 1_000
 /** With more nodes than this, each checks the queue less often, so that the load on the store stays the same. */
@@ -125,17 +125,13 @@ export class JobStarter {
 
   /** Marks a job as lost when its node is gone, or queues it again. */
   async #settleIfLost(entry: JobEntry): Promise<void> {
-    const { info, nodeGone } = entry
-    // The store may have gone back to before the end of a job of this node.
-    const isGone = nodeGone || info.node === this.#init.node
-    if (info.state !== 'running' || !isGone || this.#deps.own.isUnsettled(info.id)) return
+    const { info } = entry
+    if (!isOrphaned(entry, this.#init.node, this.#deps.own)) return
     const again = mayRunAgain(info)
-    const why = `${info.node} ended or was cut off while the job ran there`
+    const lost = lostJob(info, this.#deps.world.clock.wallMs())
     const changed = await this.#deps.table.change(
       entry,
-      again
-        ? { ...info, state: 'queued', node: null, startedMs: null, why }
-        : { ...info, state: 'lost', endedMs: this.#deps.world.clock.wallMs(), why },
+      again ? { ...info, state: 'queued', node: null, startedMs: null, why: lost.why } : lost,
     )
     // Otherwise another node was faster.
     if (changed)

@@ -27,6 +27,7 @@ import { JobStarter } from './job-starter.ts'
 import { JobTable } from './job-table.ts'
 import { readOutput } from './keeper/output.ts'
 import { OwnJobs } from './own-jobs.ts'
+import { PushJobs } from './push-jobs.ts'
 
 /** `true`: follows the output until the job ends. `whole`: the job also waits for this reader. */
 export type FollowMode = 'false' | 'true' | 'whole'
@@ -60,6 +61,7 @@ interface JobsInit {
 
 /** Manages the jobs of the cluster from one node. */
 export class Jobs {
+  readonly ofPushes: PushJobs
   readonly #deps: JobsDeps
   readonly #init: JobsInit
   readonly #table: JobTable
@@ -78,8 +80,9 @@ export class Jobs {
     this.#own = new OwnJobs(
       { table: this.#table, log, world },
       { node, limits },
-      { jobEnded: () => void this.#starter.checkQueue(), jobStarted: init.jobStarted },
+      { jobEnded: () => this.#onJobEnded(), jobStarted: init.jobStarted },
     )
+    this.ofPushes = new PushJobs({ table: this.#table, own: this.#own, clock: world.clock }, init)
     this.#starter = new JobStarter(
       { table: this.#table, own: this.#own, log, world },
       {
@@ -186,12 +189,14 @@ export class Jobs {
 
   /** Jobs that are queued or running, followed by past jobs if `past` is set. */
   async list(past: boolean, limit: number): Promise<JobInfo[]> {
+    await this.#findLostJobs()
     const live = await this.#table.list('live', limit)
     const old = past ? await this.#table.list('past', limit) : []
     return [...live, ...old].slice(0, limit).map(({ info }) => info)
   }
 
   async info(id: string): Promise<JobInfo> {
+    await this.#findLostJobs()
     return (await this.#table.get(id)).info
   }
 
@@ -268,6 +273,17 @@ export class Jobs {
 
   get #capacity(): JobRoom {
     return { cpu: this.limits.cpu ?? availableParallelism(), memoryBytes: memoryBytesMax() }
+  }
+
+  #onJobEnded(): void {
+    void this.#starter.checkQueue()
+    // No timer does this without `jobs.folders`.
+    if (this.limits.folders.length === 0) this.tidy().catch(() => undefined)
+  }
+
+  /** Without `jobs.folders`, no node watches the store, but pushes still run jobs. */
+  async #findLostJobs(): Promise<void> {
+    if (this.limits.folders.length === 0) await this.#starter.checkQueue()
   }
 
   async #place(info: JobInfo): Promise<void> {

@@ -6,12 +6,14 @@ import type { Logger } from '../../base/log.ts'
 import { sleep, type TimerHandle, type World } from '../../base/world.ts'
 import { environmentForCode } from '../../config/environment.ts'
 import type { Config } from '../../config/schema.ts'
+import { formatQuantity } from '../../config/text/units.ts'
 import type { JobRoom } from '../../store/store.ts'
-import { isEnding, type JobInfo } from '../../wire/job.ts'
+import { isEnding, type JobInfo, type PushJob } from '../../wire/job.ts'
 import type { JobModule } from './job-folders.ts'
 import { JobRunner } from './job-runner.ts'
 import type { JobEntry, JobTable } from './job-table.ts'
-import type { JobEnd } from './keeper/keeper-ipc.ts'
+import type { JobEnd, JobStart } from './keeper/keeper-ipc.ts'
+import { readOutput } from './keeper/output.ts'
 
 const RETRY_MS = 500
 const POLL_MS = 50
@@ -40,6 +42,10 @@ interface OwnJob {
   inputTimer: TimerHandle | undefined
   /** Lets the log drop output if no client reads it in time. */
   readerTimer: TimerHandle | undefined
+  /** Only for a job of a push: its time limit, and how it was ended. */
+  limitTimer?: TimerHandle
+  wasStopped?: boolean
+  wasFenced?: boolean
 }
 
 interface OwnJobsDeps {
@@ -65,6 +71,20 @@ export function mayRunAgain({ restart, runs, drainedRuns = 0 }: JobInfo): boolea
   return restart && runs - drainedRuns < RUNS_MAX
 }
 
+/** Whether the store has a job as running, although it cannot run any more. The store may have gone back to before the end of a job of this node. */
+export function isOrphaned(
+  { info, nodeGone }: JobEntry,
+  node: string,
+  own: Pick<OwnJobs, 'isUnsettled'>,
+): boolean {
+  return info.state === 'running' && (nodeGone || info.node === node) && !own.isUnsettled(info.id)
+}
+
+export function lostJob(info: JobInfo, endedMs: number): JobInfo & { readonly why: string } {
+  const why = `${info.node} ended or was cut off while the job ran there`
+  return { ...info, state: 'lost', endedMs, why }
+}
+
 /** The jobs that run on this node, from their start until their end is in the store. */
 export class OwnJobs {
   readonly #deps: OwnJobsDeps
@@ -74,6 +94,8 @@ export class OwnJobs {
   readonly #running = new Map<string, OwnJob>()
   /** Jobs whose end is not in the store yet. */
   readonly #recording = new Map<Promise<void>, string>()
+  /** Jobs that the store may have as running before they run. */
+  readonly #starting = new Set<{ readonly id: string }>()
   #stopping = false
   #ended = 0
 
@@ -104,7 +126,20 @@ export class OwnJobs {
 
   /** Whether the job runs here, or its end is not in the store yet. */
   isUnsettled(id: string): boolean {
-    return this.has(id) || [...this.#recording.values()].includes(id)
+    const isStarting = [...this.#starting].some((each) => each.id === id)
+    return this.has(id) || isStarting || [...this.#recording.values()].includes(id)
+  }
+
+  /** Keeps the job from counting as lost while `start` records and begins it. */
+  whileStarting(id: string, start: () => Promise<void>): Promise<void> {
+    const starting = { id }
+    this.#starting.add(starting)
+    return start().finally(() => this.#starting.delete(starting))
+  }
+
+  /** The frames that the job has written so far. */
+  outputOf(id: string, from: number): AsyncIterable<Buffer> {
+    return readOutput(this.#deps.world.clock, this.folder(id), { from, isLive: () => false })
   }
 
   /** The folder for its output. */
@@ -125,7 +160,29 @@ export class OwnJobs {
 
   /** Runs a job that the store already records as running here. */
   begin(info: JobInfo, { file, folder }: JobModule): void {
-    const { id, args, restart, attached } = info
+    const { id, args, restart } = info
+    this.#begin(info, { file, args, cwd: folder, env: this.#environment(id), restart })
+  }
+
+  /** Like `begin`. */
+  beginForPush(info: JobInfo, { argv: [file, ...args], cwd, env, timeoutMs }: PushJob): void {
+    const { id } = info
+    const job = this.#begin(info, {
+      file: file!,
+      isProgram: true,
+      args,
+      cwd,
+      env: { ...env, ARIES_JOB: id, ARIES_NODE: this.#init.node },
+      restart: true,
+    })
+    job.limitTimer = this.#deps.world.clock.after(timeoutMs, () => {
+      job.why = `it took over ${formatQuantity(timeoutMs, 'ms')} (push.beforeTimeoutMs)`
+      this.kill(id, undefined)
+    })
+  }
+
+  #begin(info: JobInfo, start: Omit<JobStart, 'id' | 'folder' | 'input' | 'attached'>): OwnJob {
+    const { id, attached } = info
     const input = info.input && info.runs === 1
     const why =
       info.input && !input
@@ -133,7 +190,7 @@ export class OwnJobs {
         : undefined
     const job: OwnJob = {
       info,
-      cwd: folder,
+      cwd: start.cwd,
       requeue: undefined,
       killed: false,
       why,
@@ -144,22 +201,14 @@ export class OwnJobs {
     if (info.attached) this.readerLeft(id)
     if (input)
       job.inputTimer = this.#deps.world.clock.after(INPUT_WAIT_MS, () => void this.feed(id, []))
-    this.#deps.log.info({ job: id, module: file }, 'job started')
+    this.#deps.log.info(
+      { job: id, module: info.isOfPush ? info.module : start.file },
+      'job started',
+    )
     this.#events.jobStarted(info.cpu)
     this.#forgetOutput(id)
-    const env = this.#environment(id)
-    const kept = this.folder(id)
-    void this.runner.start({
-      id,
-      file,
-      args,
-      cwd: folder,
-      env,
-      folder: kept,
-      input,
-      restart,
-      attached,
-    })
+    void this.runner.start({ ...start, id, folder: this.folder(id), input, attached })
+    return job
   }
 
   /** A reader that wants the whole output has read everything before `at`. */
@@ -212,13 +261,15 @@ export class OwnJobs {
     const job = this.#running.get(id)
     if (!job) return false
     job.killed ||= isEnding(signal)
+    job.wasStopped ||= job.killed
     this.#signal(id, signal)
     return true
   }
 
-  /** Ends the jobs that other nodes may run again once this node's lease has expired. */
+  /** Ends the jobs that other nodes may run again once this node's lease has expired, and those of pushes. */
   fence(): void {
-    for (const [id, job] of this.#running) if (job.info.restart) this.#endByNode(id, 'fenced')
+    for (const [id, { info }] of this.#running)
+      if (info.restart || info.isOfPush) this.#endByNode(id, 'fenced')
   }
 
   /** Registers the running jobs under a new incarnation, and ends those that other nodes took over. */
@@ -264,6 +315,8 @@ export class OwnJobs {
     const job = this.#running.get(id)
     if (!job) return
     if (job.info.restart) job.requeue ??= why
+    if (why === 'fenced') job.wasFenced = true
+    else job.wasStopped = true
     this.#signal(id, why === 'fenced' ? 'SIGKILL' : undefined)
   }
 
@@ -278,6 +331,7 @@ export class OwnJobs {
     this.#running.delete(id)
     job.inputTimer?.cancel()
     job.readerTimer?.cancel()
+    job.limitTimer?.cancel()
     this.#ended++
     this.#deps.log.info({ job: id, ...end }, 'job ended')
     const writing = this.#record(job, this.#endOf(job, end, known)).finally(() => {
@@ -287,7 +341,13 @@ export class OwnJobs {
     this.#recording.set(writing, id)
   }
 
-  #endOf({ info, requeue, killed, why: done }: OwnJob, end: JobEnd, known: boolean): JobInfo {
+  #endOf(job: OwnJob, end: JobEnd, known: boolean): JobInfo {
+    const { info, requeue, killed, why: done, wasStopped, wasFenced } = job
+    const endedMs = this.#deps.world.clock.wallMs()
+    if (info.isOfPush && (!known || (wasFenced && end.signal === 'SIGKILL'))) {
+      const why = end.why ?? `the job was killed because ${info.node} lost its lease in the store`
+      return { ...info, state: 'lost', endedMs, why }
+    }
     if (!killed && (requeue || (!known && mayRunAgain(info)))) {
       const drainedRuns = (info.drainedRuns ?? 0) + (requeue === 'drained' ? 1 : 0)
       return { ...info, state: 'queued', node: null, startedMs: null, drainedRuns }
@@ -295,8 +355,16 @@ export class OwnJobs {
     const why = end.why ?? done
     const { exitCode, signal } = end
     const state = known || killed ? 'ended' : 'lost'
-    const endedMs = this.#deps.world.clock.wallMs()
-    return { ...info, state, endedMs, exitCode, signal, ...(why !== undefined && { why }) }
+    const stopped = info.isOfPush && wasStopped && { wasStopped }
+    return {
+      ...info,
+      state,
+      endedMs,
+      exitCode,
+      signal,
+      ...stopped,
+      ...(why !== undefined && { why }),
+    }
   }
 
   /** Retries until the store has recorded the end, or another node has changed the job. */

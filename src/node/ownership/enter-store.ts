@@ -249,7 +249,7 @@ function placeOf({ host, data }: NodeEntry): string {
   return isLoopback(host) ? `${hostname()} ${host} ${data}` : `${host} ${data}`
 }
 
-function belongsToAnother(store: Store, cluster: string, owner: string): AriesError {
+export function belongsToAnother(store: Store, cluster: string, owner: string): AriesError {
   return new AriesError(
     'ARIES_E_STORE_OTHER',
     `${store.description} belongs to the cluster "${owner}", and this cluster is "${cluster}": give it its own store; if the cluster was renamed, or the store was copied for it, run \`aries adopt-store\` once`,

@@ -149,7 +149,8 @@ export class Course {
     const laterMs = plan.slice(index + 1).reduce((sum, [, ms]) => sum + ms, 0)
     const leftMs = Math.round(Math.max(0, dueMs - this.#stageMs) + laterMs)
     const { comparisons, doubt } = this.#verdict
-    const waitsFor = doubt && `more data about the ${doubt}`
+    const isHeld = this.#present.some((report) => report?.isHeld)
+    const waitsFor = isHeld ? 'more runs of push.check' : doubt && `more data about the ${doubt}`
     this.#info = { ...(waitsFor && { waitsFor }), ...this.#info, leftMs, comparisons, migrated }
     if (finding) {
       if (this.#info.isFinal) this.#cutShort(finding, mayGoOn)
@@ -162,7 +163,7 @@ export class Course {
       WATCH_MS,
       oneWay.length > 0 ? Math.min(ONE_WAY_WATCH_MS, durationMs / 4) : 0,
     )
-    if (!mayGoOn || doubt || this.#stageMs < dueMs || this.#runningMs < watchMs) return
+    if (!mayGoOn || waitsFor || this.#stageMs < dueMs || this.#runningMs < watchMs) return
     this.#hasServed = true
     const next = plan[index + 1]?.[0] ?? 'accepted'
     // Once a node has accepted code that has migrated states, no deploy can bring its old tasks and classes back.

@@ -149,6 +149,7 @@ export class Participant {
       ...(this.#isWaiting && { isWaiting: true }),
       ...(this.codes?.isFinal && { isFinal: true }),
       ...(this.codes?.awaitsFronts && { awaitsFronts: true }),
+      ...(this.codes?.isHeld && { isHeld: true }),
       hasStoreTrouble: this.#init.hasStoreTrouble(),
       ...(this.#release && { release: this.#release }),
       ...this.#observer?.take(),

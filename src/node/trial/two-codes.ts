@@ -74,6 +74,11 @@ export class TwoCodes {
     return this.#init.rollout.awaitsFronts
   }
 
+  /** See `Rollout`. */
+  get isHeld(): boolean {
+    return this.#init.rollout.isHeld
+  }
+
   /** Whether the new processes run. */
   get isComplete(): boolean {
     return this.#host?.isUsable === true && this.#pool?.isUsable === true

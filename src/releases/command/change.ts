@@ -5,7 +5,15 @@ import { buffer } from 'node:stream/consumers'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { bytes, count } from '../../admin/text.ts'
 import { AriesError, toAriesError } from '../../base/errors.ts'
-import { accepted, ended, endedAt, madeFinal, type Terms } from '../shared/ledger.ts'
+import {
+  type Attempt,
+  accepted,
+  checked,
+  ended,
+  endedAt,
+  madeFinal,
+  type Terms,
+} from '../shared/ledger.ts'
 import {
   bytesOf,
   changesOf,
@@ -15,8 +23,10 @@ import {
   refuse,
 } from '../shared/manifest.ts'
 import { type Findings, LONG_STEP_MS, type Offer } from '../shared/steps.ts'
+import { Before, type BeforePlan } from './before.ts'
 import type { Cluster, LeftBehind, Reached } from './cluster.ts'
 import { tryOnFront } from './front-trial.ts'
+import { OwnerCheck, type OwnerTest } from './owner-check.ts'
 import type { Packed } from './pack.ts'
 import { type NodeAdmin, switchCode } from './switch-code.ts'
 import {
@@ -35,6 +45,7 @@ const NO_TIME_LIMIT = 0
 const TRIAL_MS_DEFAULT = 30_000
 const SETTLE_MS_MAX = 180_000
 const POLL_MS = 100
+const CANCELLED = 'the command was cancelled'
 
 interface CodeTrial {
   readonly durationMs: number
@@ -56,6 +67,8 @@ interface CodeDeploy {
 /** What the command line lends to a change. */
 export interface Tools {
   readonly remark: (text: string) => void
+  /** Prints a line of the output of `push.before`, also with `--json`. */
+  readonly show: (line: string) => void
   /** Throws if nobody can be asked. */
   readonly confirm: (question: string) => Promise<boolean>
   /** Deploys what the nodes have staged. Resolves with the reason if that has failed. */
@@ -74,8 +87,18 @@ export interface Plan {
   readonly trialMs: number | 'configured' | undefined
   /** The release is older than the accepted one, so its tasks come before its workers. */
   readonly goesBack?: boolean
+  readonly before?: BeforePlan | undefined
+  readonly check?: OwnerTest | undefined
   /** The lines to show before any file travels. `before`: the accepted release, if a member has it. */
   readonly warnings?: (before: Manifest | undefined) => readonly string[]
+}
+
+interface CheckResult {
+  readonly command: string
+  /** Undefined: the runs have ended without a verdict. */
+  readonly outcome: Attempt['check']
+  readonly runs: number
+  readonly failedRuns: number
 }
 
 export interface ChangeResult {
@@ -90,7 +113,11 @@ export interface ChangeResult {
   readonly restarts: readonly string[]
   /** The deleted files that fronts still serve to open pages. Undefined: no front has told. */
   readonly keptFiles: readonly string[] | undefined
-  /** Members that do not serve the accepted release, each with its reason. */
+  /** Undefined: the release has no `push.before`, or this is a rollback. */
+  readonly before: (NonNullable<Attempt['before']> & { readonly command: string }) | undefined
+  /** The same for `push.check`. */
+  readonly check: CheckResult | undefined
+  /** Members that do not serve the accepted release, each with its reason, and other trouble that has not undone the release. */
   readonly failures: readonly string[]
 }
 
@@ -111,11 +138,19 @@ export class Change {
   #tried: readonly Reached[] = []
   /** The time of the trial that the configuration has still to get. */
   #frontTrialMs = 0
+  /** Undefined: no check runs. */
+  #ownerCheck: OwnerCheck | undefined
+  #checkOutcome: Attempt['check']
+  /** The check has not passed before the change, so it undoes nothing, and runs again only after the acceptance. */
+  #checksLater = false
+  /** Aborted by Ctrl-C, and when the check has convicted the release. */
+  #signal: AbortSignal
 
   constructor(cluster: Cluster, plan: Plan, tools: Tools) {
     this.#cluster = cluster
     this.#plan = plan
     this.#tools = tools
+    this.#signal = tools.signal
     this.#push = { token: cluster.token, release: plan.release }
   }
 
@@ -125,7 +160,12 @@ export class Change {
     const { release, packed, commit } = this.#plan
     const kind = packed ? 'push' : 'rollback'
     const entry = { kind, release, atMs: Date.now(), by: author(), commit } as const
-    const other = await cluster.begin({ ...entry, ...(this.#isUrgent && { isUrgent: true }) })
+    this.#mustKnowCommands()
+    const other = await cluster.begin({
+      ...entry,
+      ...(this.#isUrgent && { isUrgent: true }),
+      ...(this.#plan.before?.mode === 'skip' && { before: { outcome: 'skipped' } }),
+    })
     if (other) this.#tools.remark(`taking over from the ${other.kind} of ${other.by}`)
     const complaints: string[] = []
     try {
@@ -133,19 +173,26 @@ export class Change {
       if (this.#isUrgent || cluster.isForced) await this.#makeWay()
       await this.#deliver()
       await this.#check()
+      await this.#checkFirst()
+      await this.#runBefore()
+      this.#watchCheck()
       await this.#try()
-      this.#tools.signal.throwIfAborted()
+      await this.#checkStaged()
+      this.#signal.throwIfAborted()
     } catch (error) {
       complaints.push(await this.#giveUp(error))
     }
     await cluster
-      .update((ledger) => endedAt(accepted(ledger, this.#terms), Date.now()))
+      .update((ledger) => endedAt(accepted(ledger, this.#terms), Date.now(), this.#checkOutcome))
       .catch((error: AriesError) => {
         const problem = `it is not known whether the ${kind} was recorded: ${error.message}`
         const todo = `if \`aries releases\` still shows the old release as current, run the ${kind} again`
         throw new AriesError(error.code, `${problem}\n${todo}`)
       })
     const failures = [...complaints, ...(await this.#settle(true))]
+    if (this.#checksLater) failures.push(...(await this.#checkAccepted()))
+    const { before, check } = this.#plan
+    const { runs = 0, failedRuns = 0 } = this.#ownerCheck ?? {}
     return {
       cluster: cluster.name,
       release,
@@ -157,8 +204,92 @@ export class Change {
       sentBytes: this.#sentBytes,
       restarts: restartLines(this.#findings),
       keptFiles: await this.#keptFiles(),
+      before: before && { command: before.text, ...this.#own!.before! },
+      check: check && { command: check.text, outcome: this.#checkOutcome, runs, failedRuns },
       failures,
     }
+  }
+
+  get #own(): Attempt | undefined {
+    return this.#cluster.ledger.history.findLast(({ token }) => token === this.#cluster.token)
+  }
+
+  /** A member of 0.8.0 would only say that it does not know the setting. */
+  #mustKnowCommands(): void {
+    const old = this.#cluster.members.filter(({ state }) => !state.knowsPushCommands)
+    if (old.length === 0 || !(this.#plan.before || this.#plan.check)) return
+    refuse(
+      `\`push.before\` and \`push.check\` need Aries 0.9.0 on all members; upgrade and restart ${old.map(({ id }) => id).join(', ')}, or remove these settings until then`,
+    )
+  }
+
+  async #runBefore(): Promise<void> {
+    const { release, before: plan } = this.#plan
+    if (plan?.mode === 'skip') this.#tools.remark('push.before is skipped (--skip-before)')
+    else if (plan) {
+      const findings = this.#findings
+      await new Before({ ...this.#tools, cluster: this.#cluster, release, plan, findings }).run()
+    }
+  }
+
+  /** It comes before `push.before`, so that a migration that breaks the running code does not disarm the check. */
+  async #checkFirst(): Promise<void> {
+    const { packed, check: test } = this.#plan
+    const { remark, signal } = this.#tools
+    const trialMs = this.#trialMs
+    const { hasCheck, checkTimeoutMs } = this.#findings.get(this.#cluster.members[0]!)!
+    if (!test && !hasCheck) return
+    if (!test || trialMs === 0) {
+      this.#checkOutcome = 'skipped'
+      return remark(`push.check does not run in a ${packed ? 'push without a trial' : 'rollback'}`)
+    }
+    this.#ownerCheck = new OwnerCheck({ test, trialMs, timeoutMs: checkTimeoutMs!, remark, signal })
+    const serves = this.#running('front').length > 0
+    if (serves && (await this.#ownerCheck.passesFirst())) return
+    this.#checksLater = true
+    if (serves)
+      remark(
+        'push.check fails before the change, so it runs again only at the end, and undoes nothing',
+      )
+  }
+
+  #watchCheck(): void {
+    const check = this.#ownerCheck
+    if (!check || this.#checksLater) return
+    this.#signal = AbortSignal.any([this.#signal, check.convicted])
+    // The order follows each run, so a node that misses it gets the next one.
+    check.watch(() => {
+      for (const { client } of this.#running('node'))
+        client.call('hold', { ...this.#push, isHeld: check.isInDoubt }).catch(() => undefined)
+    })
+  }
+
+  /** The release is only staged, so a failure takes the way of any undo. That is quicker than a rollback, and needs no living command. */
+  async #checkStaged(): Promise<void> {
+    if (!this.#ownerCheck || this.#checksLater) return
+    this.#signal.throwIfAborted()
+    this.#hasServed = true
+    await this.#stage(this.#running('node', (findings) => !isStagedForCode(findings)))
+    await this.#stage(this.#running('front'))
+    await this.#ownerCheck.passLast()
+    this.#checkOutcome = 'passed'
+  }
+
+  /** Resolves with what the user has to know. */
+  async #checkAccepted(): Promise<string[]> {
+    const check = this.#ownerCheck!
+    const failure = await check.passLast().then(
+      () => undefined,
+      (error: unknown) => toAriesError(error).message,
+    )
+    if (failure !== undefined && !check.complaint)
+      return [`push.check has no verdict: ${this.#signal.aborted ? CANCELLED : failure}`]
+    const outcome = failure === undefined ? 'passed' : 'failed'
+    this.#checkOutcome = outcome
+    await this.#cluster.addToEnded((ledger) => checked(ledger, outcome)).catch(() => undefined)
+    if (failure === undefined) return []
+    const todo = 'the release stays, because the check has not passed before the push either'
+    return [[failure, ...check.outputLines, todo].join('\n')]
   }
 
   /** Fronts differ if they have missed releases. */
@@ -245,7 +376,7 @@ export class Change {
     const { members } = this.#cluster
     const { remark, confirm, signal } = this.#tools
     const { release, packed } = this.#plan
-    const input = { ...this.#push, isRollback: !packed }
+    const input = { ...this.#push, isRollback: !packed, knowsPushCommands: true }
     const check = ({ client }: Reached) => client.call('check', input, LONG_STEP_MS)
     const before = this.#before
     const [findings, after] = await Promise.all([
@@ -282,12 +413,16 @@ export class Change {
     }
   }
 
-  /** The code comes first, because new pages and routes may need it. */
-  async #try(): Promise<void> {
+  get #trialMs(): number {
     const { trialMs: asked = TRIAL_MS_DEFAULT } = this.#plan
     const [first] = [...this.#running('front'), ...this.#running('node')]
-    const trialMs =
-      asked === 'configured' ? ((first && this.#findings.get(first)!.trialMs) ?? 0) : asked
+    if (asked !== 'configured') return asked
+    return this.#findings.get(first ?? this.#cluster.members[0]!)!.trialMs
+  }
+
+  /** The code comes first, because new pages and routes may need it. */
+  async #try(): Promise<void> {
+    const trialMs = this.#trialMs
     const isChanged = ({ routes, settings }: Findings): boolean =>
       [settings, ...Object.values(routes)].some((list) => list.length > 0)
     if (this.#running('front', isChanged).length > 0) this.#frontTrialMs = trialMs / 2
@@ -299,7 +434,7 @@ export class Change {
       refuse(
         'no node takes part, so it is not known whether that release can read the stored states; run the rollback again when a node answers',
       )
-    await this.#tryFronts(this.#tools.signal)
+    await this.#tryFronts(this.#signal)
   }
 
   async #tryFronts(signal: AbortSignal): Promise<void> {
@@ -314,26 +449,28 @@ export class Change {
       fronts: this.#running('front'),
       release: this.#plan.release,
       durationMs,
+      isHeld: () => this.#ownerCheck?.isInDoubt === true,
     })
+  }
+
+  async #stage(members: readonly Reached[]): Promise<void> {
+    const terms = { ...this.#terms, awaitsFronts: this.#frontTrialMs > 0 }
+    const input = { ...this.#push, terms }
+    const ask = ({ client }: Reached) => client.call('stage', input, LONG_STEP_MS)
+    await this.#cluster.some(members, ask, { judges: true })
   }
 
   async #tryCode(trialMs: number): Promise<void> {
     const cluster = this.#cluster
-    const { nodeAdmin: admin, signal } = this.#tools
-    const stage = async (members: readonly Reached[]): Promise<void> => {
-      const terms = { ...this.#terms, awaitsFronts: this.#frontTrialMs > 0 }
-      const input = { ...this.#push, terms }
-      const ask = ({ client }: Reached) => client.call('stage', input, LONG_STEP_MS)
-      await cluster.some(members, ask, { judges: true })
-    }
-    await stage(this.#running('node', ({ needsDeploy, addsModules }) => needsDeploy || addsModules))
+    const [admin, signal] = [this.#tools.nodeAdmin, this.#signal]
+    await this.#stage(this.#running('node', isStagedForCode))
     const nodes = this.#running('node', ({ needsDeploy }) => needsDeploy)
     if (nodes.length === 0) return
     this.#hasDeployed = true
     const goesBack = this.#plan.goesBack === true
     if (this.#isUrgent) {
       // The newer pages and routes go before the code that they may need.
-      const onLoaded = () => stage(goesBack ? this.#running('front') : [])
+      const onLoaded = () => this.#stage(goesBack ? this.#running('front') : [])
       const { isForced } = cluster
       return switchCode({
         cluster,
@@ -364,7 +501,7 @@ export class Change {
   async #putOnTrial(nodes: readonly Reached[], durationMs: number): Promise<void> {
     const cluster = this.#cluster
     const over = new AbortController()
-    const signal = AbortSignal.any([this.#tools.signal, over.signal])
+    const signal = AbortSignal.any([this.#signal, over.signal])
     let frontFailure: unknown
     let frontTrial: Promise<void> | undefined
     const tryFronts = async (): Promise<void> => {
@@ -386,6 +523,8 @@ export class Change {
     }
     const onUndoing = (): void => {
       if (frontTrial) over.abort()
+      // The user has to learn the first cause.
+      void this.#ownerCheck?.end()
     }
     this.#hasServed = true
     const trial = { durationMs, signal, onAwaitsFronts, onUndoing }
@@ -423,10 +562,16 @@ export class Change {
     const cluster = this.#cluster
     const { release } = this.#plan
     const isCancelled = this.#tools.signal.aborted && !(thrown instanceof AriesError)
+    const check = this.#ownerCheck
     const { code, message } = isCancelled
-      ? new AriesError('ARIES_E_RELEASE_REFUSED', 'the command was cancelled')
-      : toAriesError(thrown, 'ARIES_E_FILE')
-    const own = () => cluster.ledger.history.findLast(({ token }) => token === cluster.token)
+      ? new AriesError('ARIES_E_RELEASE_REFUSED', CANCELLED)
+      : toAriesError(check?.convicted.reason ?? thrown, 'ARIES_E_FILE')
+    if (check?.complaint) this.#checkOutcome = 'failed'
+    // The output stays out of the ledger.
+    const reason = [message, ...(check?.complaint ? check.outputLines : [])].join('\n')
+    await check?.end()
+    this.#checksLater = false
+    const own = () => this.#own
     // The nodes may have written the ledger.
     const isKnown = await cluster.readLedger().then(
       () => true,
@@ -438,19 +583,21 @@ export class Change {
       isKnown &&
       (await cluster
         .update((ledger) =>
-          own()?.isFinal ? ledger : endedAt(ended(ledger, outcome, message), Date.now()),
+          own()?.isFinal
+            ? ledger
+            : endedAt(ended(ledger, outcome, message), Date.now(), this.#checkOutcome),
         )
         .then(
           () => true,
           () => false,
         ))
-    if (own()?.isFinal) return finalText(message)
+    if (own()?.isFinal) return finalText(reason)
     if (!isRecorded && this.#hasDeployed && own()?.outcome === 'running')
-      throw new AriesError(code, unknownText(release, message))
+      throw new AriesError(code, unknownText(release, reason))
     // Otherwise the members go back when they no longer hear from this command.
     const failures = isRecorded ? await this.#settle(false) : []
     const { ledger } = cluster
-    throw new AriesError(code, failureText({ release, outcome, ledger }, [message, ...failures]))
+    throw new AriesError(code, failureText({ release, outcome, ledger }, [reason, ...failures]))
   }
 
   /** Tells the members the outcome. Fronts come first, because they must stop sending to what the nodes drop. */
@@ -499,6 +646,10 @@ export class Change {
     }
     return why
   }
+}
+
+function isStagedForCode({ needsDeploy, addsModules }: Findings): boolean {
+  return needsDeploy || addsModules
 }
 
 function* inBatches(entries: readonly Entry[]): Generator<Entry[]> {

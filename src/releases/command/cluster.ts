@@ -196,7 +196,7 @@ export class Cluster {
     // Before the entry, so that no other command takes it for that of a dead one.
     await this.some(this.members, ({ client }) => client.call('heartbeat', { token }))
     this.#keepBeating()
-    await this.#spread()
+    await this.spread()
     // The nodes may have written the ledger for the other attempt since it was read.
     await this.#update(running?.token, (ledger) => begun(ledger, { ...attempt, token }))
     return other
@@ -204,7 +204,7 @@ export class Cluster {
 
   /** Tells the members of the attempt. `other`: see `begin`. Its command must not deploy beside this one. */
   async announce(other: Attempt | undefined): Promise<void> {
-    await this.#spread()
+    await this.spread()
     const endMs = performance.now() + 1.5 * HEARTBEAT_MS
     while (other && performance.now() < endMs && (await this.isAlive(other))) await sleep(POLL_MS)
   }
@@ -213,6 +213,12 @@ export class Cluster {
   async update(change: (ledger: Ledger) => Ledger): Promise<void> {
     if (runningAttempt(this.ledger)?.token !== this.token) throw this.#overtaken()
     await this.#update(this.token, change)
+  }
+
+  /** Adds a detail to this command's attempt after its end, unless another command has begun. */
+  async addToEnded(change: (ledger: Ledger) => Ledger): Promise<void> {
+    await this.#update(undefined, change)
+    await this.spread()
   }
 
   /** The compare-and-set. It is repeated as long as the attempt with this token is the running one. */
@@ -261,7 +267,7 @@ export class Cluster {
     }
   }
 
-  async #spread(): Promise<void> {
+  async spread(): Promise<void> {
     await this.some(this.members, ({ client }) => client.call('adopt', { ledger: this.ledger }))
   }
 

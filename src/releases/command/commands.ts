@@ -1,14 +1,18 @@
 /** `aries push`, `aries rollback` and `aries releases`. Each resolves with its result, as data and as text. */
+import { count } from '../../admin/text.ts'
 import { isAhead, type Ledger, outcomeWithoutCommand, runningAttempt } from '../shared/ledger.ts'
 import { lowerPriority } from '../shared/low-priority.ts'
 import { refuse } from '../shared/manifest.ts'
+import type { BeforePlan } from './before.ts'
 import { Change, type Plan, type Tools } from './change.ts'
+import { runCheck } from './check-process.ts'
 import { Cluster, type Command } from './cluster.ts'
 import { commitOf } from './git.ts'
 import { pack } from './pack.ts'
 import { readProjectSettings } from './project-settings.ts'
 import { environmentLines, ignoredLines, staleLines } from './surprises.ts'
 import {
+  commandText,
   type HistoryRow,
   historyText,
   keptLines,
@@ -38,6 +42,7 @@ interface ChangeOptions {
 interface PushOptions extends ChangeOptions {
   readonly configFile: string
   readonly trialMs: number | undefined
+  readonly beforeMode: BeforePlan['mode']
 }
 
 export async function dryRun(configFile: string, { keys }: Access): Promise<Output> {
@@ -49,14 +54,19 @@ export async function dryRun(configFile: string, { keys }: Access): Promise<Outp
   const leftOut = packed.leftOut.map(([path, why]) => ({ path, why }))
   const lines = leftOut.map(({ path, why }) => `left out: ${path} (${why})`)
   const warnings = [...ignoredLines(settings, packed, undefined), ...environmentLines(settings)]
+  const [before, check] = [settings.before, settings.check].map((each) => each && commandText(each))
+  const commands = [
+    ...(before ? [`push.before would run on one node: ${before}`] : []),
+    ...(check ? [`push.check would run on this computer: ${check}`] : []),
+  ]
   return {
-    data: { release: packed.release, files, leftOut },
-    text: [...files, ...lines, ...warnings, sizeText(packed)].join('\n'),
+    data: { release: packed.release, files, leftOut, before, check },
+    text: [...files, ...lines, ...warnings, ...commands, sizeText(packed)].join('\n'),
   }
 }
 
 export async function push(
-  { configFile, trialMs, ...options }: PushOptions,
+  { configFile, trialMs, beforeMode: mode, ...options }: PushOptions,
   access: Access,
   tools: Tools,
 ): Promise<Output> {
@@ -67,12 +77,22 @@ export async function push(
   return change({ kind: 'push', ...options }, access, tools, (ledger) => {
     for (const line of [sizeText(packed), ...leftOutLines(packed)]) tools.remark(line)
     const commit = commitOf(packed.folder)
+    const { before, check, folder: cwd } = settings
     return {
       release: packed.release,
       packed,
       commit,
-      warnings: (before) => [
-        ...ignoredLines(settings, packed, before),
+      before: before === undefined ? undefined : { text: commandText(before), mode },
+      check:
+        check === undefined
+          ? undefined
+          : {
+              text: commandText(check),
+              run: (timeoutMs, signal) =>
+                runCheck({ command: check, cwd, keys: access.keys, timeoutMs }, signal),
+            },
+      warnings: (running) => [
+        ...ignoredLines(settings, packed, running),
         ...staleLines(packed, commit, ledger),
         ...environmentLines(settings),
       ],
@@ -138,9 +158,12 @@ export async function change(
     await cluster.readLedger()
     const running = new Change(cluster, plan(cluster.ledger), tools).run()
     const result = await Promise.race([running, cluster.replaced])
-    const { release, members, away, leftBehind, restarts, keptFiles, failures } = result
+    const { release, members, away, leftBehind, restarts, keptFiles, check, failures } = result
     const lines = [
       `release ${release} is accepted on ${members.join(', ')}`,
+      ...(check?.outcome === 'passed'
+        ? [`push.check has passed, after ${count(check.runs, 'run')}`]
+        : []),
       ...away.map((id) => `${id} is away, and fetches the release when it is back`),
       ...leftBehind.map(
         ({ id, why }) => `${id} is left behind, and catches up by itself when it can: ${why}`,

@@ -21,11 +21,13 @@ interface FrontTrial {
   readonly durationMs: number
   readonly remark: (text: string) => void
   readonly signal: AbortSignal
+  /** Whether the trial has to go on after its time. */
+  readonly isHeld: () => boolean
 }
 
 /** Throws if the front does clearly worse with the configuration. */
 export async function tryOnFront(trial: FrontTrial): Promise<void> {
-  const { cluster, fronts, release, durationMs, remark, signal } = trial
+  const { cluster, fronts, release, durationMs, remark, signal, isHeld } = trial
   const push = { token: cluster.token, release }
   /** They accept no clients any more, so their trial would show nothing. */
   const stopped = new Set<Reached>()
@@ -67,7 +69,7 @@ export async function tryOnFront(trial: FrontTrial): Promise<void> {
   remark(
     `${front.id} tries the configuration for ${milliseconds(durationMs)}, before the other fronts get it`,
   )
-  for (const endMs = performance.now() + durationMs; performance.now() < endMs; ) {
+  for (const endMs = performance.now() + durationMs; performance.now() < endMs || isHeld(); ) {
     await sleep(ROUND_MS, undefined, { signal })
     const now = await read()
     if (stopped.has(front)) return tryOnOthers()

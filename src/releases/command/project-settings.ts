@@ -9,6 +9,7 @@ import { projectFolderOf } from '../../config/find.ts'
 import { validate } from '../../config/issues.ts'
 import { namedProjectFile, PROJECT_SETTING } from '../../config/project.ts'
 import { loadPlatform } from '../../config/project-platform.ts'
+import type { CommandLine } from '../../config/schema/command.ts'
 import { linkedPathsOf, pushSchema } from '../../config/schema/push.ts'
 import { URL_PASSWORD } from '../../config/secret-variables.ts'
 import { interpolate } from '../../config/text/interpolate.ts'
@@ -22,10 +23,14 @@ const SERVED = /^routes\.\d+\.(?:files|tryFiles)$/
 const PRIVATE_KEYS = /^keyFile$|^(?:certificate|.*\.tls|.*\.certificates\.\d+)\.key$/
 const SECRETS = /^key(?:\.\d+)?$|^admin\.password$|\.(?:sticky\.secret|externalAccount\.key)$/
 
-/** The settings that decide what travels. An edition from a variable counts as the first, which leaves nothing out. */
+/** The settings that decide what travels, and what the command runs. An edition from a variable counts as the first, which leaves nothing out. */
 const OWN_SETTINGS = z.object({
   edition: z.literal(Object.keys(EDITIONS).map(Number)).catch(1),
-  push: pushSchema.unwrap().pick({ linkedFolders: true, sparePackages: true }).loose().optional(),
+  push: pushSchema
+    .unwrap()
+    .pick({ linkedFolders: true, sparePackages: true, before: true, check: true })
+    .loose()
+    .optional(),
 })
 
 export interface ProjectSettings {
@@ -42,6 +47,9 @@ export interface ProjectSettings {
   readonly linked: readonly string[]
   readonly hasSparePackages: boolean
   readonly setsTrial: boolean
+  /** `push.before` and `push.check`. */
+  readonly before: CommandLine | undefined
+  readonly check: CommandLine | undefined
 }
 
 /** Throws `ARIES_E_RELEASE_REFUSED`. */
@@ -96,6 +104,8 @@ export async function readProjectSettings(configFile: string): Promise<ProjectSe
     leftOut,
     linked,
     hasSparePackages: sparePackages === 'stay',
+    before: own.push?.before,
+    check: own.push?.check,
     setsTrial: 'trialMs' in Object(document.setting('deploy')),
   }
 }

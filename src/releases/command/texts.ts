@@ -1,8 +1,10 @@
 /** What the commands print. */
+import { stripVTControlCharacters } from 'node:util'
 import { bytes, type Column, count, table } from '../../admin/text.ts'
+import type { CommandLine } from '../../config/schema/command.ts'
 import type { Attempt, Ledger } from '../shared/ledger.ts'
 import { bytesOf, type FileChanges } from '../shared/manifest.ts'
-import type { Findings } from '../shared/steps.ts'
+import { COMMAND_TEXT_LENGTH_MAX, type Findings } from '../shared/steps.ts'
 import type { Packed } from './pack.ts'
 import { isOwn } from './project-settings.ts'
 
@@ -14,7 +16,10 @@ const EXPECTED = ['Git', ...SPARE, '.ariesignore']
 type ByMember = ReadonlyMap<{ readonly id: string }, Findings>
 
 export interface HistoryRow
-  extends Pick<Attempt, 'kind' | 'release' | 'atMs' | 'by' | 'commit' | 'why'> {
+  extends Pick<
+    Attempt,
+    'kind' | 'release' | 'atMs' | 'by' | 'commit' | 'why' | 'before' | 'check'
+  > {
   /** `stopped`: the release is not accepted, but the states that it has migrated keep its code. */
   readonly outcome: Attempt['outcome'] | 'stopped'
   /** The cluster serves what this attempt has brought. */
@@ -89,7 +94,18 @@ export function keptLines(paths: readonly string[], isListed: boolean): string[]
   return isListed ? [`${text}:`, ...paths.map(indented)] : [`${text}; --list-kept names such files`]
 }
 
-function indented(text: string): string {
+export function commandText(command: CommandLine): string {
+  const text = [command].flat().join(' ').trim().replace(/\s+/g, ' ')
+  if (text.length <= COMMAND_TEXT_LENGTH_MAX) return text
+  return `${text.slice(0, COMMAND_TEXT_LENGTH_MAX - 1).toWellFormed()}…`
+}
+
+/** The output of a program without its colours and carriage returns. */
+export function printable(output: string): string {
+  return stripVTControlCharacters(output).replaceAll('\t', '  ').replace(/\r+$/gm, '')
+}
+
+export function indented(text: string): string {
   return text.replace(/^/gm, '  ')
 }
 
@@ -146,8 +162,14 @@ const COLUMNS: readonly Column<HistoryRow>[] = [
   { title: 'BY', cell: ({ by }) => by },
   { title: 'COMMIT', cell: ({ commit }) => commit ?? '-' },
   { title: 'COMMAND', cell: ({ kind }) => kind },
-  { title: 'OUTCOME', cell: outcomeText },
 ]
+const BEFORE: Column<HistoryRow> = {
+  title: 'BEFORE',
+  cell: ({ before }) =>
+    before?.job ? `${before.outcome}, job ${before.job}` : (before?.outcome ?? '-'),
+}
+const CHECK: Column<HistoryRow> = { title: 'CHECK', cell: ({ check }) => check ?? '-' }
+const OUTCOME: Column<HistoryRow> = { title: 'OUTCOME', cell: outcomeText }
 
 function outcomeText({ outcome, why, isCurrent, isKept }: HistoryRow): string {
   if (isCurrent) return 'accepted, current'
@@ -156,5 +178,8 @@ function outcomeText({ outcome, why, isCurrent, isKept }: HistoryRow): string {
 }
 
 export function historyText(rows: readonly HistoryRow[]): string {
-  return rows.length === 0 ? 'nothing has been pushed to this cluster' : table(COLUMNS, rows)
+  if (rows.length === 0) return 'nothing has been pushed to this cluster'
+  const before = rows.some((row) => row.before) ? [BEFORE] : []
+  const check = rows.some((row) => row.check) ? [CHECK] : []
+  return table([...COLUMNS, ...before, ...check, OUTCOME], rows)
 }

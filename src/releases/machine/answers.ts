@@ -4,10 +4,11 @@ import { z } from 'zod'
 import { jsonAnswer, RawAnswer } from '../../admin/handlers.ts'
 import { liftTimeLimit } from '../../admin/request-limit.ts'
 import { AriesError } from '../../base/errors.ts'
+import { jobId } from '../../wire/job.ts'
 import { parseJsonObject, readBody } from '../../wire/read-body.ts'
 import { ledgerSchema, rankOf, termsSchema } from '../shared/ledger.ts'
 import { refuse } from '../shared/manifest.ts'
-import type { Steps, StreamStep } from '../shared/steps.ts'
+import { COMMAND_TEXT_LENGTH_MAX, type Steps, type StreamStep } from '../shared/steps.ts'
 import type { Follower } from './follower.ts'
 
 const INPUT_BYTES_MAX = 256 * 1024
@@ -23,12 +24,29 @@ const inputSchema = z.object({
   asksStore: z.boolean().default(false),
   isOver: z.boolean().default(false),
   isRollback: z.boolean().default(false),
+  isHeld: z.boolean().default(false),
+  knowsPushCommands: z.boolean().default(false),
+  job: z.string().optional(),
+  text: z.string().max(COMMAND_TEXT_LENGTH_MAX).default(''),
+  from: z.int().min(0).optional(),
 })
 
 type Input = z.output<typeof inputSchema>
 type Result<S extends keyof Steps> = ReturnType<Steps[S]>
 
-const OF_THE_LEADER = ['giveway', 'fetch', 'check', 'stage', 'unstage', 'traffic', 'offer', 'fill']
+const OF_THE_LEADER = [
+  'giveway',
+  'fetch',
+  'check',
+  'stage',
+  'unstage',
+  'traffic',
+  'offer',
+  'fill',
+  'runbefore',
+  'beforejob',
+  'hold',
+]
 
 const JSON_STEPS: {
   readonly [S in keyof Steps]: (follower: Follower, input: Input) => Result<S> | Promise<Result<S>>
@@ -42,7 +60,23 @@ const JSON_STEPS: {
   adopt: (follower, { ledger }) => follower.copy.adopt(ledger ?? malformed()).then(() => ({})),
   giveway: (follower) => follower.giveWay().then(() => ({})),
   fetch: async (follower, { release }) => ({ warning: await follower.fetch(release) }),
-  check: (follower, { token, release, isRollback }) => follower.check(token, release, isRollback),
+  check: async (follower, { token, release, isRollback, knowsPushCommands }) => {
+    const findings = await follower.check(token, release, isRollback)
+    if ((findings.hasBefore || findings.hasCheck) && !isRollback && !knowsPushCommands)
+      refuse(
+        'the release has `push.before` or `push.check`, which this `aries push` is too old to run; upgrade Aries on the computer that pushes',
+      )
+    return findings
+  },
+  runbefore: async ({ before }, { release, job, text }) => {
+    await before.start(release, jobId(job), text)
+    return {}
+  },
+  beforejob: ({ before }, { release, job, from }) => before.read(release, jobId(job), from),
+  hold: (follower, { token, isHeld }) => {
+    follower.holder = isHeld ? token : undefined
+    return {}
+  },
   stage: (follower, { token, terms }) => follower.stage(token, terms).then(() => ({})),
   unstage: (follower) => follower.unstage().then(() => ({})),
   traffic: (follower) => follower.traffic(),

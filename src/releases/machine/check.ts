@@ -19,6 +19,7 @@ import type { ServingMember } from '../../member/release-follower.ts'
 import type { Choice, Ledger } from '../shared/ledger.ts'
 import { refuse } from '../shared/manifest.ts'
 import type { Findings } from '../shared/steps.ts'
+import { beforeProblemOf } from './before-jobs.ts'
 import type { ReleaseFolder } from './folder.ts'
 import { checkLinkedFolders, makeLinkedFolders } from './linked-folders.ts'
 import {
@@ -111,6 +112,10 @@ async function examine(check: Check): Promise<Checked> {
     addsModules,
     trialMs: config.deploy.trialMs,
     rollout: config.push.rollout,
+    beforeProblem: role === 'node' ? await beforeProblemOf(config) : undefined,
+    hasBefore: config.push.before !== undefined,
+    hasCheck: config.push.check !== undefined,
+    checkTimeoutMs: config.push.checkTimeoutMs,
   }
   return { findings, map, isBehind }
 }

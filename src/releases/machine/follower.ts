@@ -22,6 +22,7 @@ import {
 import { refuse } from '../shared/manifest.ts'
 import type { Findings, MemberState, Peer } from '../shared/steps.ts'
 import { AssetLister, keptFiles } from './asset-list.ts'
+import { BeforeJobs } from './before-jobs.ts'
 import type { MemberRecord, ReleaseFolder } from './folder.ts'
 import { HeardCommands } from './heard-commands.ts'
 import { LedgerCopy } from './ledger-copy.ts'
@@ -63,6 +64,9 @@ export class Follower {
   readonly copy: LedgerCopy
   readonly migrations: Migrations
   readonly commands = new HeardCommands()
+  readonly before: BeforeJobs
+  /** The token of the push that holds its trial. See `Migrations.isHeld`. */
+  holder: string | undefined
   readonly #init: FollowerInit
   readonly #assets: AssetLister
   #serving: ServingMember | undefined
@@ -93,6 +97,13 @@ export class Follower {
       onChange: () => void this.#settle(),
     })
     this.copy = copy
+    this.before = new BeforeJobs({
+      ...init,
+      load: (release) => this.#loadOther(release),
+      code: () => this.#serving?.code?.(),
+      onStarted: () => this.#recordUse(),
+    })
+    const isHeld = (): boolean => this.holder !== undefined && this.holder === this.#stage?.token
     const stage = (): Stage | undefined => this.#stage
     const isFinal = (): boolean =>
       copy.ledger.history.some((each) => each.token === stage()?.token && each.isFinal)
@@ -114,6 +125,9 @@ export class Follower {
       },
       get awaitsFronts() {
         return stage()?.terms?.awaitsFronts === true && !isFinal()
+      },
+      get isHeld() {
+        return isHeld()
       },
       add: (release, versions, hasStarted) =>
         this.#amend(release, (ledger) => migrating(ledger, versions, hasStarted)),
@@ -209,6 +223,7 @@ export class Follower {
       trouble: this.#trouble?.rank === rankOf(ledger) ? this.#trouble.why : undefined,
       unsaved: this.copy.unsaved,
       releases: await this.folder.releases(),
+      knowsPushCommands: true,
     }
   }
 

@@ -47,6 +47,7 @@ export async function startFollower(start: MemberStart): Promise<StartedFollower
     if (!follower.hasRelease && !machine.isWhole)
       await waitForRelease(follower, machine, start, log)
   }
+  await follower.before.endWaiting()
   return {
     get note() {
       return follower.note

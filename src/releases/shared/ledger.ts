@@ -32,6 +32,16 @@ const attemptSchema = z.object({
   hasMigrated: z.boolean().optional(),
   /** Its release is accepted, although the command is still bringing that release to the members. */
   isFinal: z.boolean().optional(),
+  /** The run of `push.before`. `started`: no command has seen its end. */
+  before: z
+    .object({
+      outcome: z.enum(['started', 'succeeded', 'failed', 'unknown', 'skipped']),
+      job: z.string().optional(),
+      node: z.string().optional(),
+    })
+    .optional(),
+  /** The verdict of `push.check`. Absent: the release has no check, or the attempt has ended without a verdict. */
+  check: z.enum(['passed', 'failed', 'skipped']).optional(),
 })
 
 /** The release that members serve, and the one with the cluster file of the highest epoch. */
@@ -50,6 +60,8 @@ export const ledgerSchema = choiceSchema.extend({
   migrations: z
     .array(z.object({ class: z.string(), version: z.number(), release: name }))
     .optional(),
+  /** The job of `push.before` whose end no command has recorded. No other such job may start meanwhile. */
+  openJob: z.object({ job: z.string(), node: z.string() }).optional(),
   /** The oldest first. */
   history: z.array(attemptSchema),
 })
@@ -70,6 +82,7 @@ export type Terms = z.output<typeof termsSchema>
 export type Attempt = z.output<typeof attemptSchema>
 export type Choice = z.output<typeof choiceSchema>
 export type Ledger = z.output<typeof ledgerSchema>
+export type OpenJob = NonNullable<Ledger['openJob']>
 
 export const EMPTY_LEDGER: Ledger = { version: 0, kept: [], history: [] }
 
@@ -114,14 +127,35 @@ function withLast(ledger: Ledger, change: Partial<Attempt>): Ledger {
   return { ...ledger, version: ledger.version + 1, history }
 }
 
-/** Records when the last attempt has ended. Call it on the result of `ended` or `accepted`, whose version it keeps. */
-export function endedAt(ledger: Ledger, endedAtMs: number): Ledger {
-  return { ...withLast(ledger, { endedAtMs }), version: ledger.version }
+/** Records when and how the last attempt has ended. Call it on the result of `ended` or `accepted`, whose version it keeps. */
+export function endedAt(ledger: Ledger, endedAtMs: number, check?: Attempt['check']): Ledger {
+  return { ...withLast(ledger, { endedAtMs, ...(check && { check }) }), version: ledger.version }
 }
 
 /** The running attempt has failed. */
 export function ended(ledger: Ledger, outcome: 'refused' | 'undone', why: string): Ledger {
   return withLast(ledger, { outcome, why: why.slice(0, WHY_LENGTH_MAX) })
+}
+
+/** The running attempt is about to start this job. */
+export function beforeStarted(ledger: Ledger, openJob: OpenJob): Ledger {
+  return { ...withLast(ledger, { before: { outcome: 'started', ...openJob } }), openJob }
+}
+
+/** The open job has ended. It may be that of an earlier attempt. */
+export function beforeEnded(ledger: Ledger, outcome: 'succeeded' | 'failed' | 'unknown'): Ledger {
+  const { openJob, ...others } = ledger
+  const history = ledger.history.map((each) =>
+    openJob && each.before?.job === openJob.job
+      ? { ...each, before: { ...each.before, outcome } }
+      : each,
+  )
+  return { ...others, version: ledger.version + 1, history }
+}
+
+/** Records the verdict of `push.check` for the last attempt, which may have ended. */
+export function checked(ledger: Ledger, check: Attempt['check']): Ledger {
+  return withLast(ledger, { check })
 }
 
 /** The running attempt may migrate states to these versions. See `withMigrations`. */

@@ -9,6 +9,7 @@ import { Agent } from '../../base/undici.ts'
 import type { StopPhase } from '../../member/release-follower.ts'
 import { adminConnector, UNKNOWN_KEY } from '../../wire/admin-connector.ts'
 import { HEADER } from '../../wire/headers.ts'
+import type { JobProgress } from '../../wire/job.ts'
 import type { Ledger, Terms } from './ledger.ts'
 
 /** A member gives a push up when its command has been silent for this long. */
@@ -18,6 +19,8 @@ const CONNECT_TIMEOUT_MS = { usual: 15_000, brief: 3_000 }
 /** For steps that read or write a whole release. */
 export const LONG_STEP_MS = 600_000
 const STEP_MS = 20_000
+/** Longer commands are shortened in messages and in `aries jobs`. */
+export const COMMAND_TEXT_LENGTH_MAX = 200
 
 export interface Peer {
   readonly id: string
@@ -52,6 +55,8 @@ export interface MemberState {
   readonly unsaved?: string | undefined
   /** The releases on its machine. Absent: the member runs 0.7.0. */
   readonly releases?: readonly string[]
+  /** It knows `push.before` and `push.check`. A member of 0.8.0 does not. */
+  readonly knowsPushCommands?: boolean
 }
 
 /** What a member that has no objection says of a release. */
@@ -76,6 +81,13 @@ export interface Findings {
   readonly trialMs: number
   /** Absent: the member runs 0.7.0. */
   readonly rollout?: 'parallel' | 'serial'
+  /** Why this node cannot run `push.before`. */
+  readonly beforeProblem?: string | undefined
+  /** Whether the release has `push.before`, and `push.check`. */
+  readonly hasBefore?: boolean
+  readonly hasCheck?: boolean
+  /** `push.checkTimeoutMs`, which may come from a variable of the members. */
+  readonly checkTimeoutMs?: number
 }
 
 interface OfPush {
@@ -97,7 +109,13 @@ export interface Steps {
   giveway(input: OfPush): object
   /** `warning`: the machine has the release, but not as it was pushed. */
   fetch(input: OfPush): { warning?: string | undefined }
-  check(input: OfPush & { isRollback: boolean }): Findings
+  check(input: OfPush & { isRollback: boolean; knowsPushCommands?: boolean }): Findings
+  /** A node starts `push.before` of the release, unless the store has this job already. `text`: see `PushJob`. */
+  runbefore(input: OfPush & { job: string; text: string }): object
+  /** See `PushJobs.read`. */
+  beforejob(input: OfPush & { job: string; from?: number | undefined }): JobProgress
+  /** See `Migrations.isHeld`. */
+  hold(input: OfPush & { isHeld: boolean }): object
   /**
    * The member takes the release's configuration without its cluster file. A node keeps its code until a deploy.
    * With `terms`, a node accepts the release before that deploy migrates more than the first share.

@@ -105,6 +105,11 @@ export class Fleet {
     await Promise.all(dying.map(([, child]) => exitOf(child)))
   }
 
+  /** Signals only the main process of the member. */
+  signal(id: string, signal: NodeJS.Signals): void {
+    this.#members.get(id)!.kill(signal)
+  }
+
   begin(...args: string[]): RunningCommand {
     return startAries(args, { cwd: this.project, env: { ARIES_CLUSTER_KEY: KEY } })
   }
@@ -133,8 +138,8 @@ export async function isOk(port: number, path: string): Promise<boolean> {
 }
 
 /** The body of a good response, or else its status. */
-export async function get(port: number, path: string): Promise<string> {
-  const response = await fetch(`http://127.0.0.1:${port}${path}`)
+export async function get(port: number, path: string, host = '127.0.0.1'): Promise<string> {
+  const response = await fetch(`http://${host}:${port}${path}`)
   const text = await response.text()
   return response.ok ? text : String(response.status)
 }
@@ -144,12 +149,13 @@ export function watch(
   port: number,
   paths: readonly string[],
   pauseMs = 50,
+  host?: string,
 ): () => Promise<string[]> {
   const answers = new Set<string>()
   let isOver = false
   const clients = paths.map(async (path) => {
     while (!isOver) {
-      answers.add(await get(port, path).catch(() => 'no response'))
+      answers.add(await get(port, path, host).catch(() => 'no response'))
       // A step that fails never stops its clients.
       await sleep(pauseMs, undefined, { ref: false })
     }

@@ -28,7 +28,8 @@ export class JobProcess {
     this.restart = job.restart
     this.#log = new OutputLog({ folder: job.folder, bytesMax: init.outputBytesMax })
     if (job.attached) this.#log.read(0)
-    this.#child = spawn(process.execPath, [job.file, ...job.args], {
+    const [program, ...args] = [...(job.isProgram ? [] : [process.execPath]), job.file, ...job.args]
+    this.#child = spawn(program!, args, {
       cwd: job.cwd,
       env: { ...job.env },
       stdio: [job.input ? 'pipe' : 'ignore', 'pipe', 'pipe'],

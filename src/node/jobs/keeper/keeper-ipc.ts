@@ -11,15 +11,16 @@ export interface KeeperSetup {
 
 export interface JobStart {
   readonly id: string
-  /** Absolute path of the module. */
+  /** Absolute path of the module. With `isProgram`, the name or path of a program. */
   readonly file: string
+  readonly isProgram?: boolean
   readonly args: readonly string[]
   readonly cwd: string
-  readonly env: Readonly<Record<string, string>>
+  readonly env: Readonly<NodeJS.ProcessEnv>
   /** The folder for its output, which does not exist yet. */
   readonly folder: string
   readonly input: boolean
-  /** Other nodes may run the job when the lease of the node expires, so it must have ended by then. */
+  /** Other nodes may run the job, or the next `push.before`, when the lease of the node expires, so it must have ended by then. */
   readonly restart: boolean
   /** See `JobSpec`. */
   readonly attached: boolean

@@ -21,6 +21,7 @@ class Keeper {
   readonly #fenced = new Set<string>()
   #expiry: NodeJS.Timeout | undefined
   readonly #meter = new GroupMeter()
+  #hasLease = true
 
   constructor(setup: KeeperSetup) {
     this.#setup = setup
@@ -45,6 +46,7 @@ class Keeper {
       this.#setup,
     )
     this.#jobs.set(id, process)
+    if (!this.#hasLease) this.#fence()
   }
 
   job(id: string): JobProcess | undefined {
@@ -54,10 +56,12 @@ class Keeper {
   /** Ends the jobs with the lease, after which other nodes run them. The node itself may be stopped and not notice. */
   lease(leftMs: number): void {
     clearTimeout(this.#expiry)
+    this.#hasLease = true
     this.#expiry = setTimeout(() => this.#fence(), leftMs)
   }
 
   #fence(): void {
+    this.#hasLease = false
     for (const [id, job] of this.#jobs) {
       if (!job.restart) continue
       this.#fenced.add(id)
