@@ -41,4 +41,16 @@ export const PUSH_BUGS: readonly Bug[] = [
     in: 'switchCode',
     instead: '(original, plan) => original({ ...plan, goesBack: false })',
   },
+  {
+    name: 'the ledger forgets the job of an earlier push',
+    file: 'releases/shared/ledger.ts',
+    in: 'begun',
+    instead: '(original, ledger, attempt) => original({ ...ledger, openJob: undefined }, attempt)',
+  },
+  {
+    name: 'a release is accepted without its last check',
+    file: 'releases/command/change.ts',
+    in: 'Change.#checkStaged',
+    instead: 'async () => {}',
+  },
 ]

@@ -15,7 +15,7 @@ export const pushesArea: SimArea = {
     installRuntime()
     const run = new PushRun(seed)
     let tokens = 0
-    Object.assign(crypto, { randomUUID: () => `token ${++tokens} of seed ${seed}` })
+    Object.assign(crypto, { randomUUID: () => `${seed}-${String(++tokens).padStart(10, 't')}` })
     syncBuiltinESMExports()
     Object.assign(Agent.prototype, { request: (input: never) => requestStep(run.world, input) })
     // Commands print some lines by themselves.

@@ -15,6 +15,11 @@ export interface Release {
   readonly routes: number
   /** All requests fail at a front with these routes. */
   readonly hasBadRoutes: boolean
+  /** How its `push.before` ends, and after which time. Undefined: it has none. */
+  readonly before?: { readonly exitCode: number; readonly durationMs: number } | undefined
+  readonly hasCheck?: boolean
+  /** `push.check` fails while a front or a pool serves this release. */
+  readonly isWrong?: boolean
 }
 
 export class Catalog {
@@ -45,7 +50,8 @@ export function configOf(release: string): Config {
     tasks: new Map([['api', `${release}/api.js`]]),
     map: { cluster: 'shop', epoch: 1 },
     mapFile: '',
-    push: { keepAssetsMs: 0 },
+    push: { keepAssetsMs: 0, before: 'migrate' },
+    pushedFiles: { root: `/${release}` },
     host: { requestTimeoutMs: 30_000 },
     move: { concurrency: 2, copyTimeoutMs: 30_000 },
   } as unknown as Config

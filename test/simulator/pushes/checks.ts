@@ -8,6 +8,9 @@
  * - P5: routes and code that fail their trial are not accepted.
  * - P6: without faults, no page is newer than a task, and no task is newer than a worker, unless no worker can get that code.
  * - P7: no process loses the folder of its release.
+ * - P8: two runs of `push.before` never overlap, and no release has a second run. `jobs.ts` checks that at each start.
+ * - P9: a push with `push.before` is accepted only after that has succeeded, unless the push skips it.
+ * - P10: without faults, a check that has passed first undoes a wrong release, unless that has migrated states. It undoes no other release.
  */
 import { isDeepStrictEqual } from 'node:util'
 import { type Ledger, outcomeWithoutCommand } from '../../../src/releases/shared/ledger.ts'
@@ -121,6 +124,27 @@ export function checkFolders(world: PushWorld<Machine>): void {
     )
     if (lost) world.violate(`P7 ${id} runs ${Number(lost)} without its folder`)
   }
+}
+
+/** P9. */
+export function checkBefore(world: PushWorld<Machine>, { order }: Command, ledger: Ledger): void {
+  const { release, beforeMode } = order
+  if (release === undefined || beforeMode === 'skip' || !world.catalog.get(release).before) return
+  const run = world.beforeRuns.find((each) => each.release === release)
+  if (wasAccepted(ledger, release) && run?.state !== 'succeeded')
+    world.violate(`P9 ${Number(release)} is accepted, although its job is ${run?.state}`)
+}
+
+/** P10. */
+export function checkOwnersTest(world: PushWorld<Machine>, command: Command, ledger: Ledger): void {
+  const { release } = command.order
+  const attempt = ledger.history.find((each) => each.release === release)
+  if (!attempt || !command.hasCheckPassedFirst) return
+  const { isWrong } = world.catalog.get(release)
+  if (isWrong ? attempt.outcome === 'accepted' && !attempt.isFinal : attempt.check === 'failed')
+    world.violate(
+      `P10 ${Number(release)} is ${attempt.outcome}, and its check has ${attempt.check}`,
+    )
 }
 
 function wasAccepted({ history }: Ledger, release: string): boolean {

@@ -1,9 +1,11 @@
 /** Runs the production `aries push` and `aries rollback`, each in a process of its own. */
 import { Readable } from 'node:stream'
 import { text } from 'node:stream/consumers'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { OPERATIONS } from '../../../src/admin/operations.ts'
 import { toAriesError } from '../../../src/base/errors.ts'
 import { deployTools } from '../../../src/cli/deploy/push-deploys.ts'
+import type { BeforePlan } from '../../../src/releases/command/before.ts'
 import { change, type Output, rollback } from '../../../src/releases/command/commands.ts'
 import { answerStep } from '../../../src/releases/machine/answers.ts'
 import { VirtualProcess } from '../runtime/process.ts'
@@ -12,12 +14,14 @@ import { KEYS, type PushWorld } from './world.ts'
 
 /** A command that another has replaced needs this time to print its error. */
 const EXIT_MS = 500
+const CHECK_MS = 300
 
 export interface Order {
   /** Undefined: a rollback. */
   readonly release: string | undefined
   readonly trialMs: number
   readonly isForced: boolean
+  readonly beforeMode: BeforePlan['mode']
   /** The member whose admin port the command is given. */
   readonly admin: string
 }
@@ -27,6 +31,8 @@ export class Command {
   readonly process: VirtualProcess
   /** The last words. Undefined: it runs, or was killed. */
   result: { readonly isOk: boolean; readonly text: string } | undefined
+  /** Undefined: no check has run. */
+  hasCheckPassedFirst: boolean | undefined
   readonly #cancelling = new AbortController()
 
   constructor(world: PushWorld<Machine>, name: string, order: Order) {
@@ -51,8 +57,9 @@ export class Command {
     this.process.run(() => this.#cancelling.abort())
   }
 
-  #run({ network, machines }: PushWorld<Machine>, say: (line: string) => void): Promise<Output> {
-    const { release, trialMs, isForced, admin } = this.order
+  #run(world: PushWorld<Machine>, say: (line: string) => void): Promise<Output> {
+    const { network, machines, catalog } = world
+    const { release, trialMs, isForced, beforeMode, admin } = this.order
     const { signal } = this.#cancelling
     const clientAt = (address: string) => ({
       call: async (name: keyof typeof OPERATIONS, params: object) => {
@@ -62,13 +69,40 @@ export class Command {
       },
     })
     const confirm = async (): Promise<boolean> => true
-    const tools = { ...deployTools(clientAt as never, signal, say), remark: say, confirm, signal }
+    const tools = {
+      ...deployTools(clientAt as never, signal, say),
+      remark: say,
+      show: say,
+      confirm,
+      signal,
+    }
     const access = { admin: `${admin}:1`, keys: KEYS }
     const options = { isForced, listsKept: false }
     if (release === undefined) return rollback({ name: undefined, ...options }, access, tools)
     const packed = { release, manifest: { entries: [] }, text: '' } as never
-    return change({ kind: 'push', ...options }, access, tools, () => ({ release, packed, trialMs }))
+    const { before, hasCheck } = catalog.get(release)
+    const run = async () => {
+      await sleep(CHECK_MS)
+      const hasFailed = servesWrongRelease(world)
+      this.hasCheckPassedFirst ??= !hasFailed
+      return { output: '', ...(hasFailed && { failure: 'ended with code 1' }) }
+    }
+    return change({ kind: 'push', ...options }, access, tools, () => ({
+      release,
+      packed,
+      trialMs,
+      before: before && { text: 'migrate', mode: beforeMode },
+      check: hasCheck ? { text: 'smoke', run } : undefined,
+    }))
   }
+}
+
+function servesWrongRelease({ machines, catalog }: PushWorld<Machine>): boolean {
+  return [...machines.values()].some(({ member }) =>
+    member?.node
+      ? member.node.servingPools.some(({ release }) => release.isWrong)
+      : member?.config && catalog.get(member.config.release).isWrong,
+  )
 }
 
 interface StepRequest {

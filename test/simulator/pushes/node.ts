@@ -15,6 +15,7 @@ import type { Follower } from '../../../src/releases/machine/follower.ts'
 import { noCopies } from '../../helpers/no-copies.ts'
 import type { Release } from './catalog.ts'
 import type { Disk } from './disk.ts'
+import { Jobs } from './jobs.ts'
 import { Hosts, Pools, type Process } from './processes.ts'
 import { Workers } from './workers.ts'
 import type { PushWorld } from './world.ts'
@@ -43,6 +44,7 @@ export class Node {
   readonly #world: PushWorld
   readonly #member: Member
   readonly #newerCode: NewerCode
+  readonly #jobs: Jobs
   readonly #releases = new GenerationReleases()
 
   constructor(world: PushWorld, member: Member) {
@@ -94,6 +96,7 @@ export class Node {
     this.workers = workers
     this.deploy = deploy
     this.#newerCode = newerCode
+    this.#jobs = new Jobs(world, node)
     setInterval(() => this.#round(), 1_000)
   }
 
@@ -123,6 +126,7 @@ export class Node {
       isDeploying: deploy.running,
       hasStranded: deploy.stranded.length > 0 && this.#newerCode.generations.length === 0,
       jobFolders: [],
+      pushJobs: this.#jobs.ofPushes,
       cancel: () => {
         trials.cancel()
         deploy.cancel()

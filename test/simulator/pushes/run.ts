@@ -7,10 +7,12 @@ import { settle, useWorld } from '../runtime/time.ts'
 import { Trace } from '../trace.ts'
 import { Catalog, CLASS, type CodeFault, type Release } from './catalog.ts'
 import {
+  checkBefore,
   checkFolders,
   checkLedgers,
   checkOrder,
   checkOutcome,
+  checkOwnersTest,
   checkTrial,
   hasRunnableCode,
   membersOf,
@@ -27,6 +29,7 @@ import type { PushWorld } from './world.ts'
 const COMMANDS = 5
 const TRIAL_MS = 6_000
 const WORKERS = ['a', 'b', 'c', 'd', 'e', 'f'].map((key) => ({ class: CLASS, key }))
+const BEFORE_MS_MAX = 60_000
 const REQUEST_EVERY_MS = 700
 /** A command and a cluster have this long to come to rest. */
 const PATIENCE_MS = 300_000
@@ -44,6 +47,8 @@ export class PushRun {
   readonly #faults: Faults
   /** No fault strikes, and no command overlaps another. */
   readonly #isQuiet: boolean
+  readonly #hasBefore: boolean
+  readonly #hasCheck: boolean
   /** Faults that strike just after a line of the trace, because the moments between two steps are short. */
   #aims: { readonly fault: Fault; linesLeft: number }[] = []
   #hasClients = true
@@ -70,7 +75,8 @@ export class PushRun {
       network: new Network(clock, random),
       catalog: new Catalog(),
       machines: new Map(),
-      store: { ledger: undefined, workers: new Map() },
+      store: { ledger: undefined, workers: new Map(), jobs: new Map(), leases: new Map() },
+      beforeRuns: [],
       migrators: new Set(),
       say,
       violate,
@@ -86,6 +92,8 @@ export class PushRun {
         world.machines.set(`${role[0]}${i}`, new Machine(world, `${role[0]}${i}`, role))
     this.world = world
     this.#isQuiet = seed % 4 === 0
+    this.#hasBefore = seed % 3 === 0 && nodes > 0
+    this.#hasCheck = seed % 5 < 2
     this.#faults = new Faults(world, this.#commands)
   }
 
@@ -123,6 +131,7 @@ export class PushRun {
       release: hasEarlier && random.next() < 0.35 ? undefined : this.#draw().name,
       trialMs: this.#choose([0, TRIAL_MS, TRIAL_MS]),
       isForced: random.next() < 0.3,
+      beforeMode: this.#choose(['run', 'run', 'rerun', 'rerun', 'skip'] as const),
     })
     const spanMs = command.order.trialMs === 0 ? 6_000 : 30_000
     const [first, ...others] = sample(random, FAULTS, this.#isQuiet ? 0 : randomInt(random, 4))
@@ -153,6 +162,11 @@ export class PushRun {
       ...last,
       ...(hasNewCode && { code: last.code + 1, version: this.#version, fault }),
       ...(hasNewRoutes && { routes: last.routes + 1, hasBadRoutes: random.next() < 0.4 }),
+      before: this.#hasBefore
+        ? { exitCode: Number(random.next() < 0.15), durationMs: random.next() ** 3 * BEFORE_MS_MAX }
+        : undefined,
+      hasCheck: this.#hasCheck,
+      isWrong: this.#hasCheck && random.next() < 0.3,
     })
   }
 
@@ -171,8 +185,12 @@ export class PushRun {
     const { catalog, violate } = this.world
     const { code = 0, routes = 0 } = catalog.last ?? {}
     const good = { version: this.#version, fault: undefined, hasBadRoutes: false }
-    const { name } = catalog.add({ ...good, code: code + 1, routes: routes + 1 })
-    const command = this.#begin({ release: name, trialMs, isForced: false })
+    // The nodes of the first push have no model of their jobs yet.
+    const before = this.#hasBefore && code > 0 ? { exitCode: 0, durationMs: 1_000 } : undefined
+    const { name } = catalog.add({ ...good, before, code: code + 1, routes: routes + 1 })
+    const isIdle = () => this.world.beforeRuns.every(({ state }) => state !== 'running')
+    if (!isIdle()) await this.#until(isIdle, 'a job hangs').then(() => this.#pass(1_000))
+    const command = this.#begin({ release: name, trialMs, isForced: false, beforeMode: 'rerun' })
     await this.#until(() => command.process.dead, 'a command hangs')
     if (!command.result?.isOk) violate(`P3 a good push fails: ${command.result?.text}`)
   }
@@ -204,6 +222,8 @@ export class PushRun {
         ledger,
         struck.has('restored store') || struck.has('lost ledger'),
       )
+      checkBefore(world, command, ledger)
+      if (this.#isQuiet) checkOwnersTest(world, command, ledger)
       // A front that has missed a release, or has just started, has another past to compare with.
       if ([...struck].every((fault) => SPARE_FRONTS.has(fault))) checkTrial(world, command, ledger)
     }
@@ -288,6 +308,6 @@ export class PushRun {
       const name = outcome ?? (result ? 'failed' : 'lost')
       stats[name] = (stats[name] ?? 0) + 1
     }
-    return { ...stats, faults: this.#faults.struck.size }
+    return { ...stats, beforeRuns: this.world.beforeRuns.length, faults: this.#faults.struck.size }
   }
 }

@@ -3,6 +3,7 @@ import type { WorkerId } from '../../../src/base/identity.ts'
 import type { VirtualClock } from '../../../src/base/virtual-clock.ts'
 import type { Random } from '../../../src/base/world.ts'
 import type { Config } from '../../../src/config/schema.ts'
+import type { JobRow } from '../../../src/store/store.ts'
 import type { Catalog } from './catalog.ts'
 import type { Network } from './network.ts'
 
@@ -16,6 +17,12 @@ export interface StoredWorker {
   /** Empty: the worker is released. */
   node: string
   incarnation: number
+}
+
+export interface BeforeRun {
+  readonly release: string
+  /** `killed`: with its node, or at the end of its lease. */
+  state: 'running' | 'succeeded' | 'failed' | 'killed'
 }
 
 /** What the parts of a member know of the machines. */
@@ -32,7 +39,15 @@ export interface PushWorld<Machine = KnownMachine> {
   readonly catalog: Catalog
   /** Fronts first. Each has one member, of the same name. */
   readonly machines: Map<string, Machine>
-  readonly store: { ledger: string | undefined; workers: Map<string, StoredWorker> }
+  readonly store: {
+    ledger: string | undefined
+    workers: Map<string, StoredWorker>
+    jobs: Map<string, JobRow>
+    /** By node. */
+    leases: Map<string, { readonly incarnation: number; readonly untilMs: number }>
+  }
+  /** The processes of `push.before`, in the order of their starts. */
+  readonly beforeRuns: BeforeRun[]
   /** The releases whose code has migrated a state. */
   readonly migrators: Set<string>
   readonly say: (text: string) => void
