@@ -1,4 +1,4 @@
-/** A large project is pushed to three machines under load, changed, and rolled back. */
+/** A large project is pushed to three machines under load, changed, and rolled back. With `--wrong`, releases with wrong answers are pushed instead. */
 import { execFileSync } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
 import { readFileSync } from 'node:fs'
@@ -8,9 +8,16 @@ import { Client, OpenLoop, quantile } from '../test/helpers/load.ts'
 import { Machines, SWITCH_ADDRESS } from '../test/helpers/machines.ts'
 import { startPostgres } from '../test/helpers/postgres.ts'
 import { type Outcome, type RunOptions, runBenchmark } from './benchmark.ts'
-import { countOption } from './options.ts'
+import { countOption, listOption } from './options.ts'
 import { enterOwnNetwork } from './own-network.ts'
 import { memoryOf, treeOf } from './processes.ts'
+import {
+  PROGRAM_NAMES,
+  pushWrongRelease,
+  type WrongRow,
+  writeRightRelease,
+  wrongOutcome,
+} from './push/wrong-answers.ts'
 import { formatTable, progress } from './report.ts'
 import { inRounds } from './rounds.ts'
 
@@ -33,17 +40,19 @@ fronts: [{ id: f1, ${PLACE}, gossip: 7100, admin: 7300 }]
 nodes:
 ${NODES.map((n) => `  - { id: n${n}, ${PLACE}, gossip: 710${n}, data: 720${n}, admin: 730${n} }`).join('\n')}
 `
-const CONFIG = `store: \${STORE}
+const HEAD = `store: \${STORE}
 encryption: required
 gossip: { preset: lan }
 listeners: [{ http: 127.0.0.1:${PORT} }]
-routes:
+`
+const CONFIG = `${HEAD}routes:
   - { path: /desk/:key, worker: ../desk.mjs }
   - { path: /greet, task: ../greet.mjs }
 `
 
 interface Options extends RunOptions {
   readonly files: number
+  readonly wrong?: readonly string[]
 }
 
 interface PushRow {
@@ -141,6 +150,32 @@ async function measure(fleet: Fleet, samples: Sample[], args: string[], oldName?
   return { ...figures, ...served, commandS, ...latencyOf(samples) }
 }
 
+/** Starts the members, and pushes the project that has been written. */
+async function start(fleet: Fleet, store: string): Promise<void> {
+  fleet.write({ 'config/cluster.yaml': CLUSTER })
+  for (const n of NODES) fleet.setUp(`m${n}`, { 'cluster.yaml': CLUSTER })
+  const env = { STORE: store, ARIES_WARM_UP: 'on' }
+  await Promise.all([
+    fleet.start('m1', 'f1', 7300, env),
+    ...NODES.map((n) => fleet.start(`m${n}`, `n${n}`, 7300 + n, env)),
+  ])
+  await fleet.push()
+}
+
+async function playWrong(
+  fleet: Fleet,
+  store: string,
+  names: readonly string[],
+): Promise<WrongRow[]> {
+  writeRightRelease(fleet, names, `edition: 2\n${HEAD}`)
+  await start(fleet, store)
+  await sleep(PAUSE_MS)
+  const rows: WrongRow[] = []
+  for (const name of names)
+    rows.push(await pushWrongRelease(fleet, `http://127.0.0.1:${PORT}`, name))
+  return rows
+}
+
 async function play(fleet: Fleet, store: string, files: number): Promise<PushRow[]> {
   const project = `${(files * FILE_BYTES) / 1e6} MB, ${files.toLocaleString('en-US')} files`
   const packages = (): void => {
@@ -149,15 +184,8 @@ async function play(fleet: Fleet, store: string, files: number): Promise<PushRow
       fleet.write({ [path]: randomBytes(FILE_BYTES) })
     }
   }
-  fleet.write({ 'config/aries.yaml': CONFIG, 'config/cluster.yaml': CLUSTER })
-  fleet.write({ ...CODE, ...nameIs('one') })
-  for (const n of NODES) fleet.setUp(`m${n}`, { 'cluster.yaml': CLUSTER })
-  const env = { STORE: store, ARIES_WARM_UP: 'on' }
-  await Promise.all([
-    fleet.start('m1', 'f1', 7300, env),
-    ...NODES.map((n) => fleet.start(`m${n}`, `n${n}`, 7300 + n, env)),
-  ])
-  await fleet.push()
+  fleet.write({ 'config/aries.yaml': CONFIG, ...CODE, ...nameIs('one') })
+  await start(fleet, store)
   packages()
   // The project's own files must not count as writes of the machines.
   execFileSync('sync')
@@ -185,14 +213,16 @@ async function play(fleet: Fleet, store: string, files: number): Promise<PushRow
   }
 }
 
-async function round(files: number): Promise<PushRow[]> {
+async function withFleet<Row>(
+  work: (fleet: Fleet, store: string) => Promise<Row[]>,
+): Promise<Row[]> {
   const postgres = await startPostgres()
   const endings: (() => unknown)[] = []
   let hasPassed = false
   const teardown = (end: () => unknown): void => void endings.push(end)
   const fleet = new Fleet({ teardown, passing: () => hasPassed, comment: progress })
   try {
-    const rows = await play(fleet, postgres.url, files)
+    const rows = await work(fleet, postgres.url)
     hasPassed = true
     return rows
   } finally {
@@ -201,9 +231,14 @@ async function round(files: number): Promise<PushRow[]> {
   }
 }
 
-async function run({ rounds, files }: Options): Promise<Outcome> {
+async function run({ rounds, files, wrong }: Options): Promise<Outcome> {
   await enterOwnNetwork()
   await Machines.start(0)
+  if (wrong) {
+    const wrongRound = () => withFleet((fleet, store) => playWrong(fleet, store, wrong))
+    return wrongOutcome(await inRounds(rounds, wrongRound))
+  }
+  const round = (count: number) => withFleet((fleet, store) => play(fleet, store, count))
   const rows = await inRounds(rounds, async () => [
     ...(await round(Math.ceil(files / 3))),
     ...(await round(files)),
@@ -228,7 +263,14 @@ async function run({ rounds, files }: Options): Promise<Outcome> {
 }
 
 await runBenchmark<Options>({
-  options: [countOption('--files <n>', 'files of 10 kB in the larger project', 30_000)],
+  options: [
+    countOption('--files <n>', 'files of 10 kB in the larger project', 30_000),
+    listOption(
+      '--wrong',
+      'instead, measure what wrong answers of these programs cost with push.check',
+      PROGRAM_NAMES,
+    ),
+  ],
   rounds: 1,
   quick: { files: 3_000 },
   help: 'The smaller project has a third of the files. The machines are folders, and share the cores and the disk.',
