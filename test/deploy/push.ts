@@ -4,7 +4,7 @@
  */
 import { execFile, execFileSync } from 'node:child_process'
 import { once } from 'node:events'
-import { cpSync, globSync, mkdtempSync, rmSync } from 'node:fs'
+import { appendFileSync, cpSync, globSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -13,11 +13,13 @@ import t, { type Test } from 'tap'
 import { WebSocket } from 'ws'
 import { blocksOf } from '../docs/pages.ts'
 import { aries, cleanEnv, type Outcome } from '../helpers/aries.ts'
+import { installKnex } from '../helpers/knex-project.ts'
 import { inOwnNetwork, Machines, SWITCH_ADDRESS, SWITCH_SUBNET } from '../helpers/machines.ts'
 import { startPostgres } from '../helpers/postgres.ts'
 import { until } from '../helpers/until.ts'
 import { writeFiles } from '../helpers/write-files.ts'
 import { Debian, prepareImage, whyNoDebian } from './debian.ts'
+import { pushMigrations } from './push-before.ts'
 
 const lack = whyNoDebian()
 if (lack !== undefined) {
@@ -27,6 +29,7 @@ if (lack !== undefined) {
 t.setTimeout(0)
 // The network of the test has no way to any registry.
 prepareImage('bookworm')
+installKnex()
 const built = process.argv[2] ? undefined : mkdtempSync(join(tmpdir(), 'aries-package-'))
 if (built) {
   const main = join(import.meta.dirname, '../../packaging/main.ts')
@@ -175,6 +178,7 @@ await step('the first push starts three machines', async (t) => {
   cpSync(DEB!, join(work, 'aries.deb'))
   const makeKey = MAKE_KEY.replace('the password', new URL(postgres.url).password)
   key = await shell(`${makeKey}printf %s "$ARIES_CLUSTER_KEY"`)
+  appendFileSync(join(project, 'machine/environment'), `SHOP_DATABASE=${postgres.url}\n`)
   const commands = `${MAKE_KEY}${SET_UP.repeat(3)}aries push`.split('\n').length
   t.ok(commands <= 15, `the guide needs ${commands} commands`)
   await Promise.all(
@@ -203,6 +207,10 @@ await step('a push, a refused push and a rollback', async (t) => {
   await succeeds(t, 'rollback')
   t.match(await get('/hello'), /^hello from/)
 })
+
+await step('a push migrates a database', (t) =>
+  pushMigrations(t, { project, run, host: machines.address(0) }),
+)
 
 await step(
   'a release that fails is undone',
