@@ -6,5 +6,5 @@ const timeout = 1_800_000
 t.setTimeout(timeout)
 
 t.test('the simulation of pushes finds every bug', { timeout }, async (t) => {
-  await findAll(t, PUSH_BUGS, { area: 'pushes', report: /^P\d /, seedsMax: 1_000 })
+  await findAll(t, PUSH_BUGS, { area: 'pushes', report: /^P\d+ /, seedsMax: 1_000 })
 })
