@@ -41,8 +41,8 @@ export interface RouteInfo {
   readonly host?: string
   /** Its scheme and methods, and the names of the headers and parameters that it requires. Absent: it has none. */
   readonly conditions?: readonly string[]
-  readonly kind: 'task' | 'worker' | 'upstreams' | 'files' | 'redirect' | 'respond'
-  /** Name of the task or class, addresses of the upstreams, or the folder. */
+  readonly kind: 'task' | 'worker' | 'command' | 'upstreams' | 'files' | 'redirect' | 'respond'
+  /** Name of the task, class or command, addresses of the upstreams, or the folder. */
   readonly targets: readonly string[]
 }
 

@@ -27,5 +27,6 @@ function targetsOf(route: Route): Pick<RouteInfo, 'kind' | 'targets'> {
   if ('files' in route) return { kind: 'files', targets: [route.files] }
   if ('redirect' in route) return { kind: 'redirect', targets: [route.redirect] }
   if ('respond' in route) return { kind: 'respond', targets: [String(route.respond.status)] }
+  if (route.program) return { kind: 'command', targets: [route.program.name] }
   return { kind: 'upstreams', targets: route.upstreams.flatMap(urlsOf) }
 }

@@ -228,9 +228,9 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
   logs: operation({
     http: 'GET /api/logs',
     place: 'member',
-    does: 'Returns what workers and tasks printed with `console`. Each node keeps the last 50,000 texts, up to 4 million characters.',
+    does: 'Returns what workers and tasks printed with `console`, and the output of commands. Each node keeps the last 50,000 texts, up to 4 million characters.',
     query:
-      '`worker=<class>/<key>`, `class` or `task`: only what these printed. `limit`: maximum number for each node, 1,000 by default, up to 10,000. `after`: the `next` of an earlier response; returns the lines that follow it. Without it, returns the newest lines.',
+      '`worker=<class>/<key>`, `class`, `task` or `command`: filters the lines by their source. `limit`: maximum number for each node, 1,000 by default, up to 10,000. `after`: the `next` of an earlier response; returns the lines that follow it. Without it, returns the newest lines.',
     answers: answer<LogLines>(
       'The lines of all nodes, oldest first, with the request that was being handled.',
     ),

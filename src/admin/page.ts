@@ -16,6 +16,7 @@ import type { StoredState } from '../wire/stored.ts'
 import { addressRows } from './address-info.ts'
 import type { ClusterInfo, ClusterMember, FrontInfo } from './api.ts'
 import type { ClusterView } from './cluster-view.ts'
+import { COPY_COLUMNS, copyRows } from './copy-rows.ts'
 import { HOST_TITLES, hostRows } from './host-rows.ts'
 import { Html, html, right, table } from './html.ts'
 import { LATENCY_TARGET_TITLES, latencyTargetRows } from './latency-target-rows.ts'
@@ -160,6 +161,17 @@ function chip(worker: WorkerInfo): Html {
   const sign = createHash('sha256').update(name).digest('hex').slice(0, 16)
   const heat = Math.min(1, worker.cpuShare).toFixed(2)
   return html`<a class="worker" href="${linkTo(name)}" data-place="${name}@${worker.node}" style="--heat:${heat};view-transition-name:w${sign}">${name} <small>${worker.requestsPerSecond.toFixed(0)}/s</small></a>`
+}
+
+function copyTable({ statuses }: PageData): Html | undefined {
+  const rows = copyRows(statuses).map((row, i) =>
+    COPY_COLUMNS.map((column) => {
+      const text = String(column.cell(row, i))
+      return column.right ? right(text) : text
+    }),
+  )
+  const titles = COPY_COLUMNS.map(({ title }) => title)
+  return rows.length === 0 ? undefined : html`<h2>Copies of commands</h2>${table(titles, rows)}`
 }
 
 function hostTable({ statuses }: PageData): Html | undefined {
@@ -346,6 +358,7 @@ const SECTIONS = [
   explanation,
   workerState,
   nodeBoxes,
+  copyTable,
   frontTable,
   addressTable,
   listenerTable,

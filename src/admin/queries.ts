@@ -76,14 +76,16 @@ export interface LogQuery extends PrintedQuery {
 export function logQuery(query: URLSearchParams): LogQuery {
   const name = classIn(query)
   const [worker, task, after] = [query.get('worker'), query.get('task'), query.get('after')]
-  if ([worker, name ?? null, task].filter((each) => each !== null).length > 1) {
-    refuse('give one of worker, class and task as a query parameter, not several')
+  const command = query.get('command')
+  if ([worker, name ?? null, task, command].filter((each) => each !== null).length > 1) {
+    refuse('give one of worker, class, task and command as a query parameter, not several')
   }
   return {
     limit: limitIn(query, LINES_LIMIT, LINES_LIMIT_MAX),
     ...(worker !== null && { worker: formatWorkerId(parseWorkerId(worker)) }),
     ...(name !== undefined && { class: name }),
     ...(task !== null && { task }),
+    ...(command !== null && { command }),
     ...(after !== null && { after: cursorOf(after) }),
   }
 }

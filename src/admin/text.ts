@@ -428,7 +428,8 @@ export function targetText(route: Route): string {
   return backendText(route)
 }
 
-export function backendText({ backend, upstreams }: Backend): string {
+export function backendText({ backend, program, upstreams }: Backend): string {
+  if (program) return `command ${program.name}`
   if (backend !== undefined) return `backend ${backend}`
   const [first = '', ...others] = upstreams.flatMap(urlsOf)
   return others.length === 0 ? first : `${first} and ${others.length} more`
@@ -471,6 +472,10 @@ export function ageSince(atMs: number): string {
 
 export function percent(part: number): string {
   return `${(part * 100).toFixed(part < 0.1 ? 1 : 0)}%`
+}
+
+export function copiesText(n: number): string {
+  return n === 1 ? '1 copy' : `${n} copies`
 }
 
 /** `1 node`, `3 nodes` */

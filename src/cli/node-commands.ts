@@ -141,6 +141,10 @@ export async function drainNode(
   }
 }
 
+export function downText(command: string, meanwhile: string): string {
+  return `the command ${harmless(command)} will be down while ${meanwhile}, because no other node serves it`
+}
+
 function printReport(report: DrainReport): void {
   if (report.isCancelled) {
     print(`${report.node} is not drained: it was put back into use meanwhile, so do not stop it`)
@@ -151,6 +155,8 @@ function printReport(report: DrainReport): void {
   )
   for (const { worker, why } of report.left) print(`  ${worker} stayed: ${harmless(why)}`)
   for (const job of report.jobs) print(`  job ${job} still runs there`)
+  for (const name of report.commands ?? [])
+    print(`  ${downText(name, `${report.node} is stopped`)}`)
   if (report.cut) print(`  ${cutText(report.node, report.cut)}`)
   if (report.responses) {
     print(

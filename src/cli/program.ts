@@ -117,10 +117,11 @@ const JSON_OPTION = new Option('--json', 'print JSON, including errors')
 function addRunning(program: AriesCommand): void {
   command(program, 'init', 'create a small project that runs')
     .argument('[folder]', 'folder of the project, which need not exist', '.')
+    .option('--command <line>', 'create only a configuration that runs this program unchanged')
     .notes(`
 Creates a configuration for one machine, a task, a worker and its test. Existing files stay unchanged. In
 a folder with a wrangler file, creates only the configuration that runs its project in a cluster.`)
-    .example('aries init visits')
+    .example('aries init visits', "aries init --command 'npm start'")
     .runs(async () => (await import('./init.ts')).init)
   command(program, 'dev', 'start the whole configured cluster on this machine')
     .addOption(CONFIG)
@@ -249,7 +250,7 @@ Add it to the file that the shell reads when it starts:
   reading(program, 'nodes', 'show the members with their load and cost')
     .example('aries nodes --json')
     .runs(async () => (await import('./node-commands.ts')).nodes)
-  reading(program, 'ps', 'show the workers, their nodes and their resource usage')
+  reading(program, 'ps', 'show the workers and the copies of commands, with their resource usage')
     .option('--limit <n>', 'maximum number of workers to show', countOption(WORKERS_LIMIT_MAX), 50)
     .addOption(
       new Option('--order <order>', 'sort by load, by name or by another column')
@@ -263,7 +264,8 @@ Add it to the file that the shell reads when it starts:
     .option('--class <name>', 'with --all: only workers of this class')
     .option('--prefix <text>', 'with --all and --class: only keys that begin with this text')
     .notes(`
-Without --all, shows the open workers. The first request to a worker opens it.`)
+Without --all, shows the open workers. The first request to a worker opens it. --json prints only workers;
+\`aries status --json\` has the copies.`)
     .example('aries ps --order name --limit 1000', 'aries ps --all --class order --prefix 2024-')
     .action(async (options) => {
       if (options.all) await (await import('./stored-workers.ts')).listStored(options)
@@ -530,10 +532,11 @@ closed. Standard input is passed on when it is a pipe or a file. See docs/refere
     .example('aries run --priority 5 primes.ts 1000000')
     .runs(async () => (await import('./job-commands.ts')).run)
   addPlain(program, 'jobs')
-  reading(program, 'logs', 'print what workers and tasks logged, or the output of a job')
+  reading(program, 'logs', 'print what workers, tasks and commands logged, or the output of a job')
     .argument('[class/key|job]', 'a worker, as `aries ps` prints it, or the id of a job')
     .option('--class <name>', 'print what all workers of this class logged')
     .option('--task <name>', 'print what this task logged')
+    .option('--command <name>', 'print the output of the copies of this command')
     .option('--follow', 'continue with new lines; for a job, until it ends')
     .option('--tail <n>', 'print only the last n lines', countOption(1_000_000))
     .notes(`
@@ -542,11 +545,11 @@ request id. Without a name, prints everything. Nodes keep the latest lines in me
 has none from before. The log of the node also has them.`)
     .example('aries logs counter/a --follow', 'aries logs 0f3a9c21d4 --follow --tail 20')
     .action(async (name, options) => {
-      const asked = [name, options.class, options.task].filter((each) => each !== undefined)
-      if (asked.length > 1) {
+      const asked = [name, options.class, options.task, options.command]
+      if (asked.filter((each) => each !== undefined).length > 1) {
         throw new AriesError(
           'ARIES_E_USAGE',
-          'give only one of these: a worker or job id, --class, or --task',
+          'give only one of these: a worker or job id, --class, --task, or --command',
         )
       }
       const isJob = name !== undefined && !name.includes('/')

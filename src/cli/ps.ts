@@ -1,3 +1,4 @@
+import { COPY_COLUMNS, copyRows } from '../admin/copy-rows.ts'
 import {
   age,
   bytes,
@@ -36,13 +37,14 @@ export interface PsOptions extends ReadOptions {
 export async function ps(options: PsOptions): Promise<void> {
   const { limit, order, after } = options
   const query = after === undefined ? { order } : { order: 'name', after: formatWorkerId(after) }
-  const [workers, { members }, missing] = await gathering(
+  const [workers, { members }, statuses, missing] = await gathering(
     options,
     async (client) =>
       [
         ...(await Promise.all([
           client.call('workers', { limit, ...query }),
           client.call('cluster'),
+          options.json || after ? [] : client.call('status').catch(() => []),
         ])),
         client.missing,
       ] as const,
@@ -50,6 +52,11 @@ export async function ps(options: PsOptions): Promise<void> {
   if (options.json) {
     printJson(workers)
     return
+  }
+  const copies = copyRows(statuses)
+  if (copies.length > 0) {
+    const columns = COPY_COLUMNS.map((each) => ({ ...each, title: each.title.toUpperCase() }))
+    print(table(columns, copies) + (workers.length > 0 ? '\n' : ''))
   }
   const differ = new Set(workers.map(({ generation }) => generation)).size > 1
   const noteOf = (worker: WorkerInfo): string =>
@@ -64,7 +71,7 @@ export async function ps(options: PsOptions): Promise<void> {
     print('the nodes that responded list no worker')
   } else if (workers.length === 0 && after !== undefined) {
     print(`no worker comes after ${formatWorkerId(after)}`)
-  } else if (workers.length === 0) {
+  } else if (workers.length + copies.length === 0) {
     print('no worker is open; the first request to a worker opens it')
   }
 }

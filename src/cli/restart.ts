@@ -11,9 +11,9 @@ import { type AdminClient, withMember } from './admin/client.ts'
 import { withDeadline } from './admin/deadline.ts'
 import { nodesInOrder } from './admin/node-order.ts'
 import { printReports } from './admin/reports.ts'
-import { waitText } from './admin/running-work.ts'
+import { delayText, waitText } from './admin/running-work.ts'
 import { drainFront, sharingFronts, undrainFront } from './front-commands.ts'
-import { drainNode, undoDrain } from './node-commands.ts'
+import { downText, drainNode, undoDrain } from './node-commands.ts'
 import type { FinishOptions } from './terminal/options.ts'
 import { remark } from './terminal/output.ts'
 import { withProgress } from './terminal/progress.ts'
@@ -217,6 +217,8 @@ class NodeRestart {
   readonly #id: string
   readonly #cancelled: AbortSignal
   #isBlocked = false
+  /** Those that no other node serves. */
+  #commands: readonly string[] = []
 
   constructor(client: AdminClient, id: string, cancelSignal: AbortSignal) {
     this.#client = client
@@ -236,10 +238,15 @@ class NodeRestart {
         await this.#mustHaveNoJob()
         this.#mustNotBeCancelled()
         waited = before.workers
+        this.#commands = (await this.#status())?.copies?.map(({ command }) => command) ?? []
       } else ({ moved, waited } = await this.#drain(before))
+      for (const name of new Set(this.#commands)) remark(downText(name, `${id} restarts`))
       await this.#requestRestart(before)
       await withProgress(
-        async () => waitText(await this.#status()) ?? `${id} is restarting`,
+        async () => {
+          const status = await this.#status()
+          return waitText(status) ?? delayText(status) ?? `${id} is restarting`
+        },
         () => this.#waitUntilReady(before),
       )
     } catch (error) {
@@ -313,6 +320,7 @@ class NodeRestart {
     if (report.isCancelled)
       throw new AriesError('ARIES_E_MOVE_REFUSED', 'it was put back into use during its drain')
     this.#isBlocked = report.isBlocked === true
+    this.#commands = report.commands ?? []
     const stayed = report.left.find(({ isOnlyHere }) => isOnlyHere !== true)
     const [job] = report.jobs
     if (!stayed && !job) return { moved: report.moved, waited: report.left.length }

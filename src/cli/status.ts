@@ -7,6 +7,7 @@ import {
   bold,
   byRoleAndId,
   type Column,
+  copiesText,
   count,
   harmless,
   notesOf,
@@ -96,7 +97,9 @@ function membersTable(
   members: readonly ClusterMember[],
   statuses: readonly NodeStatusInfo[],
 ): string {
-  const generations = statuses.flatMap((each) => each.processes.map((own) => own.generation))
+  const generations = statuses.flatMap(({ processes }) =>
+    processes.flatMap(({ role, generation }) => (role === 'relay' ? [] : generation)),
+  )
   const differ = new Set(generations).size > 1
   const isLocal = statuses.every(({ links = 'local' }) => links === 'local')
   const hasCertificates = statuses.some((each) => each.certificateUntilMs !== undefined)
@@ -130,10 +133,11 @@ function processesOf(member: NodeStatusInfo, withGeneration: boolean): string {
     if (finishing)
       return `old ${role} ${pid} (${finishingText(finishing)}), generation ${generation}`
     const again = restarts === 0 ? '' : ` (${count(restarts, 'restart')})`
-    const code = withGeneration ? `, generation ${generation}` : ''
+    const code = withGeneration && role !== 'relay' ? `, generation ${generation}` : ''
     return `${role} ${pid}${port === 0 ? '' : ` at ${port}`}${again}${code}`
   })
-  return [own, ...children, ...(member.replaced ?? []).map(replacedText)].join(', ')
+  const copies = member.copies ? [copiesText(member.copies.length)] : []
+  return [own, ...children, ...copies, ...(member.replaced ?? []).map(replacedText)].join(', ')
 }
 
 function finishingText({ responses, leftMs }: NonNullable<ProcessInfo['finishing']>): string {

@@ -4,6 +4,7 @@ import { age, count, harmless, milliseconds, table } from '../admin/text.ts'
 import type { UpstreamInfo } from '../admin/upstream-info.ts'
 import { byBackend } from '../admin/upstream-info.ts'
 import { AriesError } from '../base/errors.ts'
+import { commandIn } from '../config/command-line.ts'
 import { upstreamsNamed } from '../config/upstream-names.ts'
 import { changing, eachFront } from './admin/client.ts'
 import type { ReadOptions } from './terminal/options.ts'
@@ -129,14 +130,15 @@ function backendsText(infos: readonly UpstreamAtFront[]): string {
   )
 }
 
-function noteOf({ state, why, leftMs, servers = [], nameFault }: UpstreamInfo): string {
+function noteOf({ url, state, why, leftMs, servers = [], nameFault }: UpstreamInfo): string {
   const left = leftMs === undefined ? '' : `${age(leftMs)} left`
   const words = state === 'draining' ? [left, why ?? ''] : [why ?? '', left]
   const away = servers.filter((server) => server.state === 'out')
+  const noun = commandIn(url) === undefined ? 'servers' : 'copies'
   if (away.length > 0 && away.length < servers.length) {
     const addresses = away.map(({ address }) => address).join(', ')
-    words.push(`${away.length} of ${servers.length} servers are out: ${addresses}`)
-  } else if (servers.length > 1) words.push(`${servers.length} servers`)
+    words.push(`${away.length} of ${servers.length} ${noun} are out: ${addresses}`)
+  } else if (servers.length > 1) words.push(`${servers.length} ${noun}`)
   if (nameFault !== undefined && servers.length > 0)
     words.push(`its host name does not resolve (${nameFault})`)
   return harmless(words.filter((each) => each !== '').join('; '))

@@ -17,13 +17,14 @@ export interface WorkerLogsOptions extends ReadOptions {
   readonly worker?: string
   readonly class?: string
   readonly task?: string
+  readonly command?: string
   readonly follow?: boolean
   readonly tail?: number
 }
 
-/** `aries logs <class>/<key>`, `--class`, `--task`, or without any of them for everything. */
+/** `aries logs <class>/<key>`, `--class`, `--task`, `--command`, or without any of them for everything. */
 export async function workerLogs(options: WorkerLogsOptions): Promise<void> {
-  const { worker, class: name, task, follow, json } = options
+  const { worker, class: name, task, command, follow, json } = options
   const tail = Math.min(options.tail ?? LINES, LINES_LIMIT_MAX)
   const printedTexts = new Set<string>()
   const printOnce = (text: string): void => {
@@ -39,6 +40,7 @@ export async function workerLogs(options: WorkerLogsOptions): Promise<void> {
         worker,
         class: name,
         task,
+        command,
         limit: isFirst ? tail : LINES,
         after: after || undefined,
       }
@@ -54,7 +56,7 @@ export async function workerLogs(options: WorkerLogsOptions): Promise<void> {
       for (const node of silent) printOnce(`${node} did not answer; its lines are missing`)
       if (isFirst && lines.length === 0 && !follow) {
         remark(
-          'nothing was printed by workers or tasks; fronts and nodes log to their standard error',
+          'nothing was printed by workers, tasks or commands; fronts and nodes log to their standard error',
         )
       }
       after = next
@@ -63,8 +65,8 @@ export async function workerLogs(options: WorkerLogsOptions): Promise<void> {
 }
 
 /** The first line has the source. Further lines of the same text are indented. */
-function textOf({ atMs, node, worker, task, requestId, text }: LogLine): string {
-  const source = [new Date(atMs).toISOString(), node, worker ?? task, requestId]
+function textOf({ atMs, node, worker, task, command, requestId, text }: LogLine): string {
+  const source = [new Date(atMs).toISOString(), node, worker ?? task ?? command, requestId]
   const shown = harmless(stripVTControlCharacters(text)).replaceAll('\n', '\n  ')
   return `${harmless(source.filter(Boolean).join(' '))}  ${shown}`
 }

@@ -1,5 +1,5 @@
 /** Names commands, and reads what can be known of their lines without a shell. Pure. */
-import type { CommandLine } from './schema/command.ts'
+import type { CommandConfig, CommandLine } from './schema/command.ts'
 
 /** Words that a shell runs by itself. */
 const OF_SHELL =
@@ -20,6 +20,14 @@ export function programOf(command: CommandLine): string | undefined {
   const [program = ''] = wordsOf(command)
   if (typeof command !== 'string') return program
   return PLAIN_WORD.test(program) && !OF_SHELL.test(program) ? program : undefined
+}
+
+/** `aries dev` runs one copy of a command, on this node. */
+export function devNodeOf(
+  { pin }: Pick<CommandConfig, 'pin'>,
+  { nodes }: { readonly nodes: readonly { readonly id: string }[] },
+): string | undefined {
+  return pin?.[0] ?? nodes[0]?.id
 }
 
 const URL_PREFIX = 'command:'

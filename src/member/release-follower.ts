@@ -66,6 +66,10 @@ export interface NodeCode {
   readonly modules: Pick<Config, 'classes' | 'tasks' | 'commands' | 'codeStart'> | undefined
   /** The releases of all its hosts and pools. */
   readonly inUse: readonly string[]
+  /** Why a copy of an accepted command has not started, with its last output. */
+  readonly copyFailure?: string | undefined
+  /** See `delayOf`. */
+  readonly copyDelay?: string | undefined
   readonly isDeploying: boolean
   /** A deploy has stopped, and has left workers with its code, although they can return to the accepted code. */
   readonly hasStranded: boolean

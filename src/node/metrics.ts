@@ -105,6 +105,18 @@ export const NODE_METRICS: MetricTable<NodeFigures> = [
   histogram('aries_node_commit_seconds_count', 'Number of these transactions.', (f) =>
     f.commits.counts.reduce((sum, count) => sum + count),
   ),
+  gauge(
+    'aries_node_copies_ready',
+    'Ready copies of each command on this node.',
+    (f) => f.commands.map(({ command, ready }) => [{ command }, ready]),
+    'command',
+  ),
+  counter(
+    'aries_node_copy_restarts_total',
+    'Copies of each command that have crashed, or have not become ready.',
+    (f) => f.commands.map(({ command, restarts }) => [{ command }, restarts]),
+    'command',
+  ),
   gauge('aries_node_jobs', 'Jobs that run on this node.', (f) => f.jobs.running),
   counter(
     'aries_node_jobs_ended_total',

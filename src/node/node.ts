@@ -8,9 +8,15 @@ import { storeAtStart } from '../config/store.ts'
 import { bindOf } from '../config/text/places.ts'
 import type { NodeCode } from '../member/release-follower.ts'
 import { wasReleasedBy } from '../store/released.ts'
+import { delayOf } from '../wire/copies.ts'
 import type { Peers } from '../wire/peers.ts'
 import type { DrainReport, NodeStatusInfo } from '../wire/rpc.ts'
-import { commandFailures, commandNotes, isStarting } from './commands/command-notes.ts'
+import {
+  commandFailures,
+  commandFigures,
+  commandNotes,
+  isStarting,
+} from './commands/command-notes.ts'
 import type { NodeDeps, NodeInit } from './init.ts'
 import { recoveryFiles } from './ownership/recovery.ts'
 import { type NodeParts, nodeParts } from './parts.ts'
@@ -326,6 +332,8 @@ export class Node {
       release: modules?.codeRelease,
       modules,
       inUse: children.infos.flatMap(({ generation }) => codeOf(generation)?.codeRelease ?? []),
+      copyFailure: commandFailures(this.#parts.copies)[0],
+      copyDelay: delayOf(this.#parts.copies.infos),
       isDeploying: deploy.running,
       hasStranded: deploy.stranded.length > 0 && newerCode.generations.length === 0,
       cancel: () => {
@@ -363,6 +371,7 @@ export class Node {
       pool: children.pools.stats,
       host: children.hosts.stats,
       jobs: jobs.counts,
+      commands: commandFigures(this.#parts.copies),
     }
   }
 

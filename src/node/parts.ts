@@ -9,6 +9,7 @@ import { ForcedOut } from '../gossip/forced-out.ts'
 import type { KnownMember } from '../gossip/types.ts'
 import { listKeys } from '../host/calls/key-lists.ts'
 import type { StoreTrouble } from '../store/store.ts'
+import { delayOf } from '../wire/copies.ts'
 import type { SlowTurns } from '../wire/slow-turns.ts'
 import type { Tally } from '../wire/trial.ts'
 import { Admission } from './admission.ts'
@@ -524,6 +525,7 @@ export function nodeParts(
       readFiles,
       hasStoreTrouble,
       isWaiting: () => waits.isWaiting || copies.isWaiting,
+      copyDelay: () => delayOf(copies.infos),
     },
   )
   const balancer = new Balancer(

@@ -9,7 +9,7 @@ interface NumberedLine {
   readonly line: PrintedLine
 }
 
-/** The last lines that the workers and tasks of this node printed. */
+/** The last lines that the workers, tasks and commands of this node printed. */
 export class PrintedLines {
   #kept: NumberedLine[] = []
   /** Lines before this index are dropped. */
@@ -68,7 +68,8 @@ export class PrintedLines {
 }
 
 function isWanted(line: PrintedLine, query: Omit<PrintedQuery, 'limit'>): boolean {
-  const { worker, class: name, task } = query
+  const { worker, class: name, task, command } = query
+  if (command !== undefined) return line.command === command
   if (worker !== undefined) return line.worker === worker
   if (name !== undefined) return line.worker?.split('/')[0] === name
   return task === undefined || line.task === task

@@ -77,6 +77,16 @@ export interface CopyInfo {
   readonly cpu?: number
   readonly memoryBytes?: number
   readonly ageMs: number
+  /** Why a copy that has been starting for some seconds is not ready. Completes "it". */
+  readonly delay?: string
+  /** How the last start has failed. Completes "the copy". */
+  readonly lastEnd?: string
+}
+
+/** Why the first of these copies that is late is not ready yet. */
+export function delayOf(copies: readonly CopyInfo[] = []): string | undefined {
+  const late = copies.find(({ delay }) => delay !== undefined)
+  return late && `a new copy of the command ${late.command}, which ${late.delay}`
 }
 
 /** The same for processes that share their loopback addresses. Empty outside Linux. */

@@ -1,4 +1,4 @@
-/** The console output of workers and tasks, which nodes keep for a while. */
+/** The console output of workers, tasks and commands, which nodes keep for a while. */
 
 /** Most lines in one response. */
 export const LINES_LIMIT_MAX = 10_000
@@ -17,12 +17,13 @@ export interface PrintedLine {
   readonly text: string
 }
 
-/** Selects lines. Without `worker`, `class` and `task`: all. */
+/** Selects lines. Without `worker`, `class`, `task` and `command`: all. */
 export interface PrintedQuery {
   /** `class/key` */
   readonly worker?: string
   /** All workers of this class. */
   readonly class?: string
   readonly task?: string
+  readonly command?: string
   readonly limit: number
 }

@@ -275,6 +275,8 @@ export interface DeployReport {
   readonly generation: number
   /** Workers that moved to a process with the new code. */
   readonly moved: number
+  /** New copies of commands. Absent: the code has no command. */
+  readonly copies?: number
   /** Workers that stayed in a process with the old code. */
   readonly left: number
   /** Why the deploy stopped; null when the new code is active. */

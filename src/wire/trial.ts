@@ -136,7 +136,7 @@ export function isUndoing(stage: Stage): boolean {
   return isAtLeast(stage, 'undoing-tasks') && stage !== 'accepted'
 }
 
-export const STAGE_TEXTS: Readonly<Record<Stage, string>> = {
+const STAGE_TEXTS: Readonly<Record<Stage, string>> = {
   starting: 'the new processes are starting',
   share: 'a twentieth of the workers runs the new code',
   workers: 'all workers run the new code',
@@ -147,6 +147,21 @@ export const STAGE_TEXTS: Readonly<Record<Stage, string>> = {
   checking: 'the old code runs again, and is being checked',
   undone: 'the processes with the new code are stopping',
   accepted: 'the processes with the old code are stopping',
+}
+
+const COMMAND_STAGE_TEXTS: Readonly<Partial<Record<Stage, string>>> = {
+  share: STAGE_TEXTS.starting,
+  workers: STAGE_TEXTS.starting,
+  'task-share': 'a twentieth of the requests goes to the new copies',
+  tasks: 'all requests go to the new copies',
+  'undoing-tasks': 'the requests return to the old code',
+  undoing: 'the requests return to the old code',
+}
+
+export function stageText({ stage, onlyCommands }: TrialInfo): string {
+  if (onlyCommands === 'stop-first' && (stage === 'task-share' || stage === 'tasks'))
+    return 'the new copies take the place of the old copies'
+  return (onlyCommands && COMMAND_STAGE_TEXTS[stage]) ?? STAGE_TEXTS[stage]
 }
 
 /** The turns of one kind of a class or task, with the old and with the new code. */
@@ -181,6 +196,8 @@ export interface TrialInfo {
   readonly generation: number
   readonly durationMs: number
   readonly stage: Stage
+  /** Set if the code has neither workers nor tasks. `stop-first`: all its commands have that lifecycle. */
+  readonly onlyCommands?: 'start-first' | 'stop-first'
   /** All nodes have accepted or undone the new code. */
   readonly isOver: boolean
   /** About how long the trial goes on if the new code does well. */
@@ -243,6 +260,8 @@ export interface NodeReport {
   readonly hasStoreTrouble: boolean
   /** Its other moves are done, and the remaining moves wait for running responses. */
   readonly isWaiting?: boolean
+  /** See `delayOf`. */
+  readonly copyDelay?: string
   readonly release?: ReleaseFacts
   readonly tallies: Readonly<Record<Side, readonly Tally[]>>
   /** How processes have crashed since the trial began. For the old code, also shortly before. */

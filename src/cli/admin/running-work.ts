@@ -1,5 +1,6 @@
 /** What the commands that change a cluster say about running responses. */
 import { count, harmless } from '../../admin/text.ts'
+import { delayOf } from '../../wire/copies.ts'
 import { type NodeStatusInfo, type ResponsesInfo, WAITING } from '../../wire/rpc.ts'
 import type { Aborted } from '../../wire/slow-turns.ts'
 import { remark } from '../terminal/output.ts'
@@ -9,6 +10,12 @@ import type { AdminCalls } from './client.ts'
 export function waitText(status: NodeStatusInfo | undefined): string | undefined {
   const note = status?.notes.find((each) => each.startsWith(WAITING))
   return note?.replace('it', status!.id)
+}
+
+/** Why a new copy on the node is not ready yet, as a line of progress. */
+export function delayText(status: NodeStatusInfo | undefined): string | undefined {
+  const delay = delayOf(status?.copies)
+  return delay && harmless(`${status!.id} waits for ${delay}`)
 }
 
 /** Call it before a change. The returned function names what was cut or aborted since, and the responses that still run. */

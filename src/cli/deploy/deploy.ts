@@ -1,12 +1,12 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { ClusterMember } from '../../admin/api.ts'
-import { count, harmless, milliseconds } from '../../admin/text.ts'
+import { copiesText, count, harmless, milliseconds } from '../../admin/text.ts'
 import { DEPLOYING, type DeployReport } from '../../wire/rpc.ts'
 import { type AdminCalls, withClient } from '../admin/client.ts'
 import { withDeadline } from '../admin/deadline.ts'
 import { nodesInOrder } from '../admin/node-order.ts'
 import { printReports } from '../admin/reports.ts'
-import { waitText } from '../admin/running-work.ts'
+import { delayText, waitText } from '../admin/running-work.ts'
 import type { FinishOptions } from '../terminal/options.ts'
 import { EXIT, remark } from '../terminal/output.ts'
 import { withProgress } from '../terminal/progress.ts'
@@ -220,16 +220,21 @@ async function noteOf(client: AdminCalls, id: string): Promise<string | undefine
   const statuses = await client.call('status')
   const status = statuses.find((each) => each.id === id)
   const note = status?.notes.find((each) => each.startsWith(DEPLOYING))
-  return waitText(status) ?? (note && `${id}: ${note}`)
+  return waitText(status) ?? delayText(status) ?? (note && `${id}: ${note}`)
 }
 
 /** Report of one node as text. `before`: the reports of the nodes before it. */
 export function reportText(report: ComparedReport, before: readonly DeployReport[]): string {
-  const { node, generation, moved, left, failure, ms, warning } = report
+  const { node, generation, moved, copies, left, failure, ms, warning } = report
   if (failure === null) {
-    const figures = `(generation ${generation}): ${count(moved, 'worker')} moved in ${milliseconds(ms)}`
+    const done = [
+      ...(copies ? [`${copiesText(copies)} started`] : []),
+      ...(copies && moved === 0 ? [] : [`${count(moved, 'worker')} moved`]),
+    ]
+    const figures = `(generation ${generation}): ${done.join(' and ')} in ${milliseconds(ms)}`
     if (warning) return `${node} runs the code on its disk ${figures}\nwarning: ${node} ${warning}`
-    const same = isUnchanged(report) ? '; its modules are the same as before' : ''
+    const same =
+      isUnchanged(report) && copies === undefined ? '; its modules are the same as before' : ''
     return `${node} runs the new code ${figures}${same}`
   }
   const stays =

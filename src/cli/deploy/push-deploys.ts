@@ -1,6 +1,6 @@
 /** The deploys of a push or rollback, through the admin API of the nodes. */
 import type { AdminCalls } from '../admin/client.ts'
-import { waitText, watchResponses } from '../admin/running-work.ts'
+import { delayText, waitText, watchResponses } from '../admin/running-work.ts'
 import type { releasesCode } from '../members/releases.ts'
 import { withProgress } from '../terminal/progress.ts'
 import { anyNode } from './any-node.ts'
@@ -54,7 +54,10 @@ export function deployTools(
       const client = clientAt(address)
       if (!order.isUrgent) return endingWaits(client, () => deployOn(client, { id, ...order }))
       return withProgress(
-        async () => waitText((await client.call('status')).find((status) => status.id === id)),
+        async () => {
+          const status = (await client.call('status')).find((each) => each.id === id)
+          return waitText(status) ?? delayText(status)
+        },
         () => client.call('deploy', { id, ...order }),
       )
     },

@@ -3,6 +3,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { type Column, count, harmless, table } from '../../admin/text.ts'
 import { AriesError, toAriesError } from '../../base/errors.ts'
+import { commandIn } from '../../config/command-line.ts'
 import { formatQuantity } from '../../config/text/units.ts'
 import { DEPLOYING } from '../../wire/rpc.ts'
 import {
@@ -12,7 +13,7 @@ import {
   isUndoing,
   quantileBucket,
   type Side,
-  STAGE_TEXTS,
+  stageText,
   type TrialInfo,
   type TurnTotals,
 } from '../../wire/trial.ts'
@@ -171,7 +172,7 @@ async function follow(
       heardMs = nowMs
       if (info.awaitsFronts) onAwaitsFronts?.()
       if (isUndoing(info.stage)) onUndoing?.()
-      const state = `${info.stage} ${info.waitsFor}`
+      const state = `${stageText(info)} ${info.waitsFor}`
       if (state !== last.state || nowMs - last.atMs >= PROGRESS_MS) {
         say(harmless(progressText(info)))
         last = { state, atMs: nowMs }
@@ -186,19 +187,20 @@ async function follow(
   }
 }
 
-function progressText({ stage, leftMs, waitsFor, comparisons, isFinal }: TrialInfo): string {
+function progressText(info: TrialInfo): string {
+  const { stage, leftMs, waitsFor, comparisons, isFinal, onlyCommands } = info
   const final = isFinal ? '; the states are migrated, so the release cannot be undone' : ''
   const waits = waitsFor === undefined ? final : `; waiting for ${waitsFor}`
   if (stage === 'starting' || stage === 'accepted' || isUndoing(stage))
-    return STAGE_TEXTS[stage] + waits
+    return stageText(info) + waits
   const sum = (of: (totals: TurnTotals) => number): number =>
     comparisons.reduce((all, each) => all + of(each.new), 0)
   const failed = sum((totals) => totals.failed + totals.serverErrors)
   const figures = `${count(
     sum((totals) => totals.turns),
-    'turn',
+    onlyCommands ? 'request' : 'turn',
   )} so far, ${failed} failed, ${Math.ceil(leftMs / 1_000)} s left`
-  return `${STAGE_TEXTS[stage]}: ${figures}${waits}`
+  return `${stageText(info)}: ${figures}${waits}`
 }
 
 function printResult(info: TrialInfo, { json }: ReadOptions): void {
@@ -209,8 +211,8 @@ function printResult(info: TrialInfo, { json }: ReadOptions): void {
 type Row = Comparison & { readonly side: Side }
 
 const COLUMNS: readonly Column<Row>[] = [
-  { title: 'NAME', cell: ({ name }) => name },
-  { title: 'KIND', cell: ({ kind }) => kind },
+  { title: 'NAME', cell: ({ name }) => commandIn(name) ?? name },
+  { title: 'KIND', cell: ({ name, kind }) => (commandIn(name) ? 'command' : kind) },
   { title: 'CODE', cell: ({ side }) => side },
   { title: 'TURNS', right: true, cell: (row) => row[row.side].turns },
   { title: 'FAILED', right: true, cell: (row) => row[row.side].failed },

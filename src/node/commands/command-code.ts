@@ -1,6 +1,6 @@
 /** One generation of one command on this node: its seats, and how its copies have fared. */
 import { dirname, join } from 'node:path'
-import { commandUrl } from '../../config/command-line.ts'
+import { commandUrl, devNodeOf } from '../../config/command-line.ts'
 import type { CommandConfig } from '../../config/schema/command.ts'
 import type { Config } from '../../config/schema.ts'
 import { addTurns, noTurns, type Tally, type TurnTotals } from '../../wire/trial.ts'
@@ -43,8 +43,8 @@ export class CommandCode {
     this.#periodMs = deps.clock.nowMs()
     this.config = config
     this.generation = generation
-    const nodes = config.pin ?? (isDev ? all.map.nodes.map(({ id }) => id) : [node])
-    const length = isDev ? Number(nodes[0] === node) : nodes.includes(node) ? config.copies : 0
+    const copies = (config.pin?.includes(node) ?? true) ? config.copies : 0
+    const length = isDev ? Number(devNodeOf(config, all.map) === node) : copies
     const own = { ...deps, log: deps.log.child({ command: config.name, generation }) }
     this.seats = Array.from({ length }, (_, i) => new Seat(own, i, (end) => this.#onCrash(end)))
   }

@@ -1,4 +1,4 @@
-/** What a node says about its commands in `aries status`. */
+/** What a node says about its commands in `aries status` and its metrics. */
 import { isDeepStrictEqual } from 'node:util'
 import type { Config } from '../../config/schema.ts'
 import type { Copies } from './copies.ts'
@@ -13,12 +13,8 @@ export function isStarting(copies: Copies): boolean {
 
 export function commandNotes(copies: Copies, config: Config): string[] {
   const { codes, codeRelease } = copies.accepted
-  const delays = copies.all.flatMap(({ name, seats }) =>
-    seats.flatMap(({ copy }) =>
-      copy?.state === 'starting' && copy.delay
-        ? `a new copy of the command ${name} ${copy.delay}`
-        : [],
-    ),
+  const delays = copies.infos.flatMap(({ command, delay }) =>
+    delay ? `a new copy of the command ${command} ${delay}` : [],
   )
   const changed = [...(config.codeRelease === codeRelease ? codes : [])].filter(
     ([name, code]) => !copies.next && !isDeepStrictEqual(code.config, config.commands?.get(name)),
@@ -31,6 +27,15 @@ export function commandNotes(copies: Copies, config: Config): string[] {
         `the command ${name} has changed in the configuration; \`aries deploy\` starts it`,
     ),
   ]
+}
+
+/** For the metrics of the accepted commands. */
+export function commandFigures({ accepted, infos, restarts }: Copies) {
+  return Array.from(accepted.codes.keys(), (command) => ({
+    command,
+    ready: infos.filter((copy) => copy.command === command && copy.state === 'ready').length,
+    restarts: restarts.get(command) ?? 0,
+  }))
 }
 
 /** Why accepted commands do not start. The texts quote their output. */

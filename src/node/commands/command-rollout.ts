@@ -42,6 +42,11 @@ export class CommandRollout {
     return this.#old.filter(({ name }) => this.#copies.stopsFirst(name)).map(({ past }) => past)
   }
 
+  /** Undefined: the new code has no command. */
+  get copyCount(): number | undefined {
+    return this.#fresh.length > 0 ? this.#fresh.flatMap(({ seats }) => seats).length : undefined
+  }
+
   get crashes(): Record<Side, string[]> {
     const of = (codes: readonly CommandCode[]): string[] => codes.flatMap(({ crashes }) => crashes)
     return { old: of(this.#old), new: of(this.#fresh) }

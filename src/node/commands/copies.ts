@@ -60,6 +60,8 @@ export interface NextSet extends CommandSet {
 export class Copies {
   accepted: CommandSet = { generation: FIRST_GENERATION, codeRelease: undefined, codes: new Map() }
   next: NextSet | undefined
+  /** By command, through all deploys. */
+  readonly restarts = new Map<string, number>()
   readonly #deps: CopiesDeps
   readonly #init: CopiesInit
   readonly #fronts: AskingFronts
@@ -112,7 +114,9 @@ export class Copies {
   }
 
   codeOf(config: CommandConfig, generation: number, all: Config): CommandCode {
-    const deps = { ...this.#deps, onChange: () => this.round() }
+    const { name } = config
+    const onRestart = (): void => void this.restarts.set(name, (this.restarts.get(name) ?? 0) + 1)
+    const deps = { ...this.#deps, onChange: () => this.round(), onRestart }
     return new CommandCode(deps, this.#init, { config, generation, all })
   }
 

@@ -17,6 +17,7 @@ export interface SeatDeps {
   readonly log: Logger
   /** Something has happened that the next round has to act on. */
   readonly onChange: () => void
+  readonly onRestart: () => void
 }
 
 export interface Copy {
@@ -65,8 +66,9 @@ export class Seat {
   get info(): Omit<CopyInfo, 'command' | 'generation'> {
     const { copy } = this
     const restarts = this.#restarts
-    if (!copy) return { state: 'waiting', pid: 0, port: 0, restarts, ageMs: 0 }
-    const { id, pid, port, state, unwantedMs, beganMs } = copy
+    const failed = this.failure && { lastEnd: this.failure.how }
+    if (!copy) return { state: 'waiting', pid: 0, port: 0, restarts, ageMs: 0, ...failed }
+    const { id, pid, port, state, delay, unwantedMs, beganMs } = copy
     return {
       state: state === 'ready' && unwantedMs !== undefined ? 'finishing' : state,
       pid,
@@ -74,6 +76,8 @@ export class Seat {
       restarts,
       ageMs: Math.round(this.#deps.clock.nowMs() - beganMs),
       ...this.#deps.runner.usageOf(id),
+      ...(state === 'starting' && delay !== undefined && { delay }),
+      ...failed,
     }
   }
 
@@ -123,6 +127,7 @@ export class Seat {
     copy.state = 'stopping'
     this.#dueMs = nowMs + delayMs
     this.#restarts++
+    this.#deps.onRestart()
     if (!wasReady) {
       this.failure = end
       this.#patience = Math.min(PATIENCE_MAX, 2 * this.#patience)

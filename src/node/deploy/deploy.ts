@@ -287,10 +287,12 @@ export class Deploy {
     const isAwaited = this.#next !== undefined || rollout.givesWay
     const holds = accepted && holdsTasks === true && hasOrder && !isAwaited
     const { fingerprint, oldFingerprint } = rollout
+    const copies = accepted && rollout.commands.copyCount
     const report = {
       node: this.#init.node,
       generation,
       moved,
+      ...(copies !== undefined && { copies }),
       left: accepted ? 0 : moves.old(generation).length,
       failure: stop.why ?? null,
       ms: Math.round(world.clock.nowMs() - beganMs),

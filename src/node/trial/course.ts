@@ -1,4 +1,5 @@
 /** The course of a trial: takes the reports of the nodes, and gives the next order. Pure. */
+import { commandIn } from '../../config/command-line.ts'
 import {
   CANCELLED,
   type Finding,
@@ -51,12 +52,20 @@ export class Course {
     for (const report of reports) this.#reports.set(report.node, report)
     const { waitsFor: _, awaitsFronts: _awaits, ...info } = this.#info
     const isFinal = reports.some((report) => report.isFinal)
-    this.#info = { ...info, lostNodes, ...(isFinal && { isFinal }) }
+    const onlyCommands = this.#onlyCommands
+    this.#info = {
+      ...info,
+      lostNodes,
+      ...(isFinal && { isFinal }),
+      ...(onlyCommands && { onlyCommands }),
+    }
     this.#followOthers()
     const isReached = this.#present.every((report) => hasReached(report?.reached, this.#info.stage))
     const hasStoreTrouble = this.#present.some((report) => report?.hasStoreTrouble)
     if (isReached && !hasStoreTrouble) this.#stageMs += elapsedMs
+    const late = this.#present.find((report) => report?.copyDelay)
     if (hasStoreTrouble) this.#info = { ...this.#info, waitsFor: 'the store' }
+    else if (late) this.#info = { ...this.#info, waitsFor: `${late.copyDelay} (on ${late.node})` }
     else if (!isReached && this.#present.some((report) => report?.isWaiting))
       this.#info = {
         ...this.#info,
@@ -95,6 +104,12 @@ export class Course {
       applications: joined('applications'),
       stoppingFirst: joined('stoppingFirst'),
     }
+  }
+
+  get #onlyCommands(): TrialInfo['onlyCommands'] {
+    const { classes, tasks, stoppingFirst } = this.#release
+    if (classes.length > 0 || tasks.length === 0 || !tasks.every(commandIn)) return undefined
+    return stoppingFirst.length === tasks.length ? 'stop-first' : 'start-first'
   }
 
   /** The stages in which new code serves, with their times. What cannot be undone stays with the first share for the whole time. */

@@ -10,9 +10,9 @@ import {
   isUndoing,
   type NodeReport,
   type ReleaseFacts,
-  STAGE_TEXTS,
   type Stage,
   type StayingWorkers,
+  stageText,
   type Tally,
   type TrialInfo,
   type TrialOrder,
@@ -44,6 +44,7 @@ export interface ParticipantInit {
   readonly hasStoreTrouble: () => boolean
   /** Whether moves wait for running responses. */
   readonly isWaiting: () => boolean
+  readonly copyDelay?: () => string | undefined
 }
 
 export class Participant {
@@ -140,12 +141,14 @@ export class Participant {
     // The moves of probes go on during a wait, and must not restart the warm-up.
     this.#isWaiting = this.#init.isWaiting() && (this.#isWaiting || done === this.#moves)
     this.#moves = done
+    const copyDelay = this.#init.copyDelay?.()
     return {
       ...EMPTY_REPORT,
       node: this.#init.node,
       follows: { leader, term, stage, ...(finding && { finding }) },
       ...(reached && { reached }),
       ...(failure !== undefined && { failure }),
+      ...(copyDelay !== undefined && { copyDelay }),
       ...(this.#isWaiting && { isWaiting: true }),
       ...(this.codes?.isFinal && { isFinal: true }),
       ...(this.codes?.awaitsFronts && { awaitsFronts: true }),
@@ -187,7 +190,7 @@ export class Participant {
           codes.place(this.#order)
         }
         observer.round([...this.#order.onOld, ...this.#order.onNew], isUndoing(stage))
-        rollout.note = `new code is on trial: ${STAGE_TEXTS[stage]}${isUndoing(stage) ? '' : '; `aries deploy --cancel` undoes it'}`
+        rollout.note = `new code is on trial: ${stageText(this.info)}${isUndoing(stage) ? '' : '; `aries deploy --cancel` undoes it'}`
         deploy.announceTrial(codes.trialPool)
         await sleep(world.clock, ROUND_MS)
       }

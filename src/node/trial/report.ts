@@ -59,7 +59,9 @@ export function unseenOf(groups: readonly Group[], names: readonly string[]): st
   const silent = names.filter((name) => !groups.some((group) => group.name === name))
   const rare = groups.filter((group) => group.new.turns < SEEN_TURNS_MIN)
   const texts = [
-    ...silent.map((name) => `no event for ${name}`),
+    ...silent.map((name) =>
+      commandIn(name) ? `no request to the command ${commandIn(name)}` : `no event for ${name}`,
+    ),
     ...rare.map((group) => {
       const { turns } = group.new
       return `${turns === 0 ? 'none' : `only ${turns}`} of the ${textOf(group)}`
