@@ -626,17 +626,23 @@ export class Change {
     const { ledger } = this.#cluster
     // A member that starts closes its admin port for a while.
     const starts = isAccepted && first.isWaiting
+    let lastDelay: string | undefined
     let why = 'the member did not switch to the release in time; see `aries status`'
     for (const endMs = performance.now() + SETTLE_MS_MAX; performance.now() < endMs; ) {
       try {
         await client.call('adopt', { ledger })
         if (isAccepted && this.#findings.get(member)!.leaves) return undefined
         const state = await client.call('state', {})
-        const { isSettled, isReady, trouble, unsaved } = state
+        const { isSettled, isReady, trouble, unsaved, copyFailure, copyDelay } = state
         // The next command has begun, and decides what the member serves.
         if (state.ledger.version > ledger.version) return undefined
         if (isSettled && unsaved) this.#tools.remark(unsavedText(member.id, unsaved))
-        if (trouble !== undefined || (isSettled && (isReady || !starts))) return trouble
+        if (copyDelay && copyDelay !== lastDelay)
+          this.#tools.remark(`${member.id} waits for ${copyDelay}`)
+        lastDelay = copyDelay
+        if (trouble !== undefined) return trouble
+        // A member that had no release starts its copies only now, so no deploy has judged them.
+        if (isSettled && (isReady || !starts)) return isAccepted ? copyFailure : undefined
       } catch (error) {
         why = toAriesError(error).message
         if (!starts && (await this.#cluster.isStopping(member))) return undefined

@@ -74,7 +74,8 @@ export async function push(
   // The command often runs on a machine of the cluster.
   lowerPriority()
   const packed = pack(settings, access.keys)
-  return change({ kind: 'push', ...options }, access, tools, (ledger) => {
+  const { hasCommands } = settings
+  return change({ kind: 'push', hasCommands, ...options }, access, tools, (ledger) => {
     for (const line of [sizeText(packed), ...leftOutLines(packed)]) tools.remark(line)
     const commit = commitOf(packed.folder)
     const { before, check, folder: cwd } = settings
@@ -145,7 +146,7 @@ export async function history({ admin, keys }: Access): Promise<Output> {
 
 /** Carries out a push or a rollback. */
 export async function change(
-  { listsKept, ...command }: Command & ChangeOptions,
+  { listsKept, hasCommands, ...command }: Command & ChangeOptions & { hasCommands?: boolean },
   access: Access,
   tools: Tools,
   plan: (ledger: Ledger) => Plan,
@@ -155,6 +156,7 @@ export async function change(
     tools.remark(`cluster ${cluster.name} at ${access.admin}`)
     cluster.mustBeComplete()
     cluster.mustHaveOneOrigin()
+    if (hasCommands) mustKnowCommands(cluster)
     await cluster.readLedger()
     const running = new Change(cluster, plan(cluster.ledger), tools).run()
     const result = await Promise.race([running, cluster.replaced])
@@ -177,6 +179,15 @@ export async function change(
   } finally {
     await cluster.close()
   }
+}
+
+/** A member of 0.8.0 would only say that it does not know the setting. */
+function mustKnowCommands({ members }: Cluster): void {
+  const old = members.filter(({ state }) => !state.knowsCommands).map(({ id }) => id)
+  if (old.length > 0)
+    refuse(
+      `\`command\` needs Aries 0.9.0 on all members; upgrade and restart ${old.join(', ')}, and push again`,
+    )
 }
 
 function earlierRelease({ kept }: Ledger, name: string | undefined): string {

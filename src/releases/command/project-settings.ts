@@ -45,6 +45,7 @@ export interface ProjectSettings {
   readonly leftOut: ReadonlyMap<string, string>
   /** `push.linkedFolders`. */
   readonly linked: readonly string[]
+  readonly hasCommands: boolean
   readonly hasSparePackages: boolean
   readonly setsTrial: boolean
   /** `push.before` and `push.check`. */
@@ -84,7 +85,12 @@ export async function readProjectSettings(configFile: string): Promise<ProjectSe
   const own = validate(OWN_SETTINGS, document)
   if (!own || problems.count > 0) refuse(problems.toError().message)
   const linked = linkedPathsOf(own.push?.linkedFolders ?? [])
-  const { sparePackages = EDITIONS[own.edition]!.sparePackages } = own.push ?? {}
+  const hasCommands = [...document.list('routes'), ...document.section('backends')].some(
+    ([, each]) => 'command' in Object(each),
+  )
+  // A shell or a script of package.json may start any package.
+  const usual = hasCommands ? 'travel' : EDITIONS[own.edition]!.sparePackages
+  const { sparePackages = usual } = own.push ?? {}
   for (const path of dataOf(document, folder, absolute)) leftOut.set(path, 'data')
   for (const path of linked) leftOut.set(join(folder, path), 'a linked folder')
   const variables = environmentFile()
@@ -102,6 +108,7 @@ export async function readProjectSettings(configFile: string): Promise<ProjectSe
     servedFolders: served.filter((each) => !isWithin(each, folder)),
     mapFile: absolute(typeof map === 'string' ? map : './cluster.yaml'),
     leftOut,
+    hasCommands,
     linked,
     hasSparePackages: sparePackages === 'stay',
     before: own.push?.before,

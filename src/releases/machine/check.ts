@@ -1,4 +1,5 @@
 /** A member's check of a release: whether it can run the release, and what would change. */
+import { hostname } from 'node:os'
 import { dirname, resolve } from 'node:path'
 import { serialize } from 'node:v8'
 import { entryUrl } from '../../base/child-process.ts'
@@ -16,6 +17,7 @@ import { type Config, configSchema } from '../../config/schema.ts'
 import { sqliteFile, storeAtStart } from '../../config/store.ts'
 import { Problems } from '../../config/text/problems.ts'
 import type { ServingMember } from '../../member/release-follower.ts'
+import { missingPrograms } from '../../node/commands/missing-programs.ts'
 import type { Choice, Ledger } from '../shared/ledger.ts'
 import { refuse } from '../shared/manifest.ts'
 import type { Findings } from '../shared/steps.ts'
@@ -88,6 +90,7 @@ async function examine(check: Check): Promise<Checked> {
   const { isBehind, needsDeploy } = codeStanding(check, config)
   if (role === 'front') warnings.push(...(await checkFront(config, before)))
   else {
+    if (needsDeploy) await checkPrograms(config, id)
     if (needsDeploy || addsModules) warnings.push(...(await checkModules(config, check)))
     const why = serving ? undefined : await storeProblemOf(config, check.log)
     if (why !== undefined) refuse(`${machine.store ? machine.file : config.file}: store: ${why}`)
@@ -209,6 +212,11 @@ async function checkModules(config: Config, { folder, release }: Check): Promise
   return [...(project?.warnings ?? []), ...(await resultOf<string[]>(child))]
 }
 
+async function checkPrograms(config: Config, node: string): Promise<void> {
+  const problems = await missingPrograms(config, node)
+  if (problems.length > 0) refuse(problems.map((each) => `on ${hostname()}, ${each}`).join('\n'))
+}
+
 /** Does what a front does before it applies a configuration. */
 async function checkFront(config: Config, before: Config | undefined): Promise<string[]> {
   const { probeNew } = await import('../../front/front.ts')
@@ -227,15 +235,12 @@ async function checkFront(config: Config, before: Config | undefined): Promise<s
 function changesOf(
   serving: ServingMember | undefined,
   config: Config,
-): Pick<Findings, 'routes' | 'settings'> & { losses: string[] } {
+): Pick<Findings, 'routes' | 'commands' | 'settings'> & { losses: string[] } {
   const before = serving?.member.config
   const [old, now] = [before ? routesOf(before) : new Map<string, string>(), routesOf(config)]
-  const routes = {
-    added: [...now.keys()].filter((name) => !old.has(name)),
-    changed: [...now.keys()].filter((name) => old.has(name) && old.get(name) !== now.get(name)),
-    removed: [...old.keys()].filter((name) => !now.has(name)),
-  }
-  if (!before) return { routes, settings: [], losses: [] }
+  const routes = differences(old, now)
+  const commands = differences(before ? commandsOf(before) : new Map(), commandsOf(config))
+  if (!before) return { routes, commands, settings: [], losses: [] }
   const isChanged = (name: string): boolean =>
     textOf(before, before[name as keyof Config]) !== textOf(config, config[name as keyof Config])
   const settings = Object.keys(configSchema.shape).filter(
@@ -253,7 +258,21 @@ function changesOf(
     ...routes.removed.filter((name) => recent.includes(name)).map((name) => `the route ${name}`),
     ...(hasTraffic ? listeners.map((address) => `the listener ${address}`) : []),
   ]
-  return { routes, settings, losses }
+  return { routes, commands, settings, losses }
+}
+
+type TextsByName = ReadonlyMap<string, string>
+
+function differences(old: TextsByName, now: TextsByName): Findings['routes'] {
+  return {
+    added: [...now.keys()].filter((name) => !old.has(name)),
+    changed: [...now.keys()].filter((name) => old.has(name) && old.get(name) !== now.get(name)),
+    removed: [...old.keys()].filter((name) => !now.has(name)),
+  }
+}
+
+function commandsOf(config: Config): TextsByName {
+  return new Map(Array.from(config.commands ?? [], ([name, each]) => [name, textOf(config, each)]))
 }
 
 /** The busy routes whose files the release lacks, as after a forgotten build. */

@@ -204,6 +204,7 @@ export class Follower {
     if (asksStore && store) await this.copy.adopt(newest([(await store.read()).ledger]))
     const { ledger } = this
     const serving = this.#serving
+    const { copyFailure, copyDelay } = serving?.code?.() ?? {}
     return {
       id: this.#init.id,
       cluster: serving?.member.config.map.cluster ?? this.#init.loader.machine!.map.map.cluster,
@@ -220,6 +221,9 @@ export class Follower {
       isSettled: this.#settledRank === rankOf(ledger) || this.#stopping.signal.aborted,
       stopPhase: serving?.member.stopPhase,
       isReady: serving?.view.self.ready === true,
+      knowsCommands: true,
+      copyFailure,
+      copyDelay,
       trouble: this.#trouble?.rank === rankOf(ledger) ? this.#trouble.why : undefined,
       unsaved: this.copy.unsaved,
       releases: await this.folder.releases(),

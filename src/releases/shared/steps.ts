@@ -48,6 +48,11 @@ export interface MemberState {
   /** It serves what its ledger says. */
   readonly isSettled: boolean
   readonly isReady: boolean
+  /** It knows the setting `command`. A member of 0.8.0 does not. */
+  readonly knowsCommands?: boolean
+  /** See `NodeCode`. */
+  readonly copyFailure?: string | undefined
+  readonly copyDelay?: string | undefined
   readonly stopPhase?: StopPhase | undefined
   /** Why it is not settled. */
   readonly trouble?: string | undefined
@@ -62,6 +67,8 @@ export interface MemberState {
 /** What a member that has no objection says of a release. */
 export interface Findings {
   readonly routes: { added: string[]; changed: string[]; removed: string[] }
+  /** Absent: the member runs 0.8.0. */
+  readonly commands?: Findings['routes']
   readonly settings: readonly string[]
   /** Routes and listeners with traffic that the release removes. */
   readonly losses: readonly string[]

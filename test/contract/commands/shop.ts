@@ -46,13 +46,13 @@ export class Shop {
   readonly web: number
   /** A free port for a further listener. */
   readonly spare: number
-  readonly #admins: Readonly<Record<string, number>>
+  readonly admins: Readonly<Record<string, number>>
 
   private constructor(fleet: Fleet, [web, spare, ...ports]: number[]) {
     this.fleet = fleet
     this.web = web!
     this.spare = spare!
-    this.#admins = { f1: ports[1]!, n1: ports[3]!, n2: ports[6]! }
+    this.admins = { f1: ports[1]!, n1: ports[3]!, n2: ports[6]! }
     const cluster = `cluster: shop
 epoch: 1
 fronts: [{ id: f1, host: 127.0.0.1, gossip: ${ports[0]}, admin: ${ports[1]} }]
@@ -80,7 +80,7 @@ nodes:
   }
 
   start(id: string): Promise<void> {
-    return this.fleet.start('a', id, this.#admins[id]!, { SHOP_COLOR: 'red' })
+    return this.fleet.start('a', id, this.admins[id]!, { SHOP_COLOR: 'red' })
   }
 
   configure(settings: Record<string, unknown>): void {
@@ -110,7 +110,7 @@ nodes:
     copies?: Omit<Copy, 'node'>[]
     processes: { role: string; pid: number }[]
   }> {
-    const response = await fetch(`http://127.0.0.1:${this.#admins[id]}/api/status`)
+    const response = await fetch(`http://127.0.0.1:${this.admins[id]}/api/status`)
     return ((await response.json()) as { id: string }[]).find((each) => each.id === id) as never
   }
 

@@ -1,0 +1,16 @@
+/** Finds the commands that this machine cannot start, before anything tries to. */
+import type { Config } from '../../config/schema.ts'
+import { commandEnvironment } from './environment.ts'
+import { programProblem } from './program.ts'
+
+/** One text with advice for each. `node`: only the commands that this node runs. */
+export async function missingPrograms(config: Config, node?: string): Promise<string[]> {
+  const problems: string[] = []
+  for (const each of config.commands?.values() ?? []) {
+    const { name, command, cwd, pin } = each
+    if (node !== undefined && pin && !pin.includes(node)) continue
+    const problem = await programProblem(command, { cwd, env: commandEnvironment(config, each) })
+    if (problem !== undefined) problems.push(`the command ${name} cannot start: ${problem}`)
+  }
+  return problems
+}
