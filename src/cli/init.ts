@@ -1,15 +1,17 @@
-/** `aries init`: creates a small project, or the configuration for one that has a project file. */
+/** `aries init`: creates a small project, or the configuration for a program or for a project with a project file. */
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { findPackageJSON } from 'node:module'
 import { basename, delimiter, dirname, join, relative, resolve } from 'node:path'
 import { AriesError } from '../base/errors.ts'
 import { ensureFolder } from '../base/files.ts'
 import { decodeText } from '../base/text.ts'
+import { startsAries } from '../config/own-start.ts'
 import { projectFileIn } from '../config/project.ts'
 import { loadPlatform } from '../config/project-platform.ts'
 import { formatFile } from '../config/text/problems.ts'
 import {
   CLUSTER_FILES,
+  commandFiles,
   IGNORED_DATA,
   type Manifest,
   manifestOf,
@@ -19,13 +21,20 @@ import {
 import { takeFromNpx } from './npx-modules.ts'
 import { print } from './terminal/output.ts'
 
+const START_HINT = `
+package.json has a start script. To run it unchanged, add this last route to config/aries.yaml:
+  - { path: /*, command: npm start }
+\`aries init --command 'npm start'\` writes such a configuration, without the examples.`
+
 /** Creates the files in `name`, and the folder if necessary. Never changes an existing file. */
-export async function init(name: string): Promise<void> {
+export async function init(name: string, { command }: { command?: string }): Promise<void> {
   const folder = resolve(name)
+  if (command !== undefined) checkCommand(command, folder)
   const project = projectName(folder)
   const hasProjectFile = projectFileIn(folder) !== undefined
   const ownFiles = hasCommonJs(folder) ? asEsModules(PROJECT_FILES) : PROJECT_FILES
-  const needed = hasProjectFile ? CLUSTER_FILES : ownFiles
+  const configOnly = command === undefined ? hasProjectFile && CLUSTER_FILES : commandFiles(command)
+  const needed = configOnly || ownFiles
   const own = Object.keys(needed).filter((file) => existsSync(join(folder, file)))
   if (own.length > 0) {
     const files = own.map((file) => formatFile(join(folder, file))).join(', ')
@@ -36,9 +45,7 @@ export async function init(name: string): Promise<void> {
     )
   }
   const manifest = JSON.stringify(manifestOf(project, ariesSource()), undefined, 2)
-  const shared = hasProjectFile
-    ? IGNORED_DATA
-    : { 'package.json': `${manifest}\n`, ...SHARED_FILES }
+  const shared = configOnly ? IGNORED_DATA : { 'package.json': `${manifest}\n`, ...SHARED_FILES }
   const created: string[] = []
   const kept: string[] = []
   for (const [file, text] of Object.entries({ ...shared, ...needed })) {
@@ -59,8 +66,23 @@ export async function init(name: string): Promise<void> {
   }
   print(`created in ${folder}:\n${created.map((file) => `  ${file}`).join('\n')}`)
   if (kept.length > 0) print(`unchanged, because they existed: ${kept.join(', ')}`)
-  const next = hasProjectFile ? await commandsForProject(folder) : nextCommands(folder)
+  if (!configOnly && hasOwnStart(folder)) print(START_HINT)
+  const next = configOnly
+    ? await commandsForProject(folder, command === undefined)
+    : nextCommands(folder)
   print(`\nnext:\n${next.join('\n')}`)
+}
+
+function checkCommand(command: string, folder: string): void {
+  const todo = "name the program that listens on $PORT, as in --command 'node server.js'"
+  if (command.trim() === '') throw new AriesError('ARIES_E_USAGE', `--command is empty; ${todo}`)
+  if (startsAries(command, folder))
+    throw new AriesError('ARIES_E_USAGE', `this command starts Aries itself; ${todo}`)
+}
+
+function hasOwnStart(folder: string): boolean {
+  const { scripts } = Object(readJson(join(folder, 'package.json'))) as Partial<Manifest>
+  return typeof scripts?.['start'] === 'string' && !startsAries('npm start', folder)
 }
 
 /** Packages without a `type` are CommonJS, too. */
@@ -115,19 +137,23 @@ function hasNpm(): boolean {
   return folders.some((each) => existsSync(join(each, 'npm')))
 }
 
-async function commandsForProject(folder: string): Promise<string[]> {
+async function commandsForProject(folder: string, isBundled: boolean): Promise<string[]> {
+  const withoutNpm = [
+    ...changeFolder(folder),
+    '  aries check',
+    '  aries dev      # then: curl http://127.0.0.1:8080/',
+  ]
+  if (!isBundled && !(hasNpm() && existsSync(join(folder, 'package.json')))) return withoutNpm
   if (!hasNpm()) {
     return [
-      ...changeFolder(folder),
-      '  aries check',
-      '  aries dev      # then: curl http://127.0.0.1:8080/',
+      ...withoutNpm,
       '\nnpm was not found. You need it to install the packages of the project, such as esbuild.',
     ]
   }
   const has = dependenciesIn(folder)
   const missing = [
     ...('aries' in has ? [] : [quoted(`aries@${ariesSource()}`)]),
-    ...(await loadPlatform()).missingPackages(has),
+    ...(isBundled ? (await loadPlatform()).missingPackages(has) : []),
   ]
   return [
     ...changeFolder(folder),

@@ -248,7 +248,9 @@ class IssueReader {
       )
     const present = marks.filter((name) => name in value)
     const mark = present.find(excludes) ?? present[0]
-    this.#document.add([...path, key], `cannot be used with \`${mark}\``, 'key')
+    const isOfServer = key === 'capacity' && mark === 'upstreams'
+    const advice = isOfServer ? '; write it beside the `url` of each server' : ''
+    this.#document.add([...path, key], `cannot be used with \`${mark}\`${advice}`, 'key')
   }
 
   #unknownKey(path: KeyPath, key: string): void {

@@ -36,7 +36,7 @@ import { serverCount, withUpstreamNames } from './upstream-names.ts'
 import { UserFiles } from './user-files.ts'
 
 const NO_CLUSTER_FILE =
-  'there is no such file; tasks and workers run on nodes, which this cluster file has to list; see docs/guides/workers.md'
+  'there is no such file; tasks and workers run on nodes, as do commands, and this cluster file has to list the nodes; see docs/guides/workers.md'
 
 interface LoadOptions {
   /** Overrides the map file that the configuration names. */

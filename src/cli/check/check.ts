@@ -1,7 +1,7 @@
 import { accessSync, constants, statSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { describeRoutes } from '../../admin/describe-routes.ts'
-import { backendText, count, requestsText, routesTable } from '../../admin/text.ts'
+import { backendText, copiesText, count, requestsText, routesTable } from '../../admin/text.ts'
 import { folderProblem, reasonOf } from '../../base/files.ts'
 import { backendsOf } from '../../config/backends.ts'
 import { currentEnvironment } from '../../config/environment.ts'
@@ -15,6 +15,7 @@ import { virtualAddressesOf } from '../../config/virtual-addresses.ts'
 import { missingFiles } from '../../front/files/missing-files.ts'
 import { checkCertificates } from '../../front/listeners/certificates.ts'
 import { nodeWarnings } from '../../front/listeners/node-holes.ts'
+import { missingPrograms } from '../../node/commands/missing-programs.ts'
 import { loadServedConfig } from '../members/releases.ts'
 import { type ConfigOptions, configFileOf, mapFileOf } from '../terminal/options.ts'
 import { print, printJson, remark } from '../terminal/output.ts'
@@ -123,6 +124,14 @@ function tcpLines({ listeners }: Pick<Config, 'listeners'>): string[] {
   })
 }
 
+/** Leaves out the line of a command, because a list has the values of its variables. */
+function commandLines({ commands }: Pick<Config, 'commands'>): string[] {
+  return Array.from(commands?.values() ?? [], ({ name, copies, pin, lifecycle }) => {
+    const where = pin?.join(' and on ') ?? 'each node'
+    return `the command ${name} has ${copiesText(copies)} on ${where}, with ${lifecycle}`
+  })
+}
+
 export async function check(options: ConfigOptions & { readonly json?: boolean }): Promise<void> {
   const serviceUser = serviceUserOf(configFileOf(options))
   if (serviceUser !== undefined) {
@@ -145,6 +154,7 @@ export async function check(options: ConfigOptions & { readonly json?: boolean }
       ...(await projectWarnings(config)),
       ...localeWarnings(config),
       ...moduleWarnings,
+      ...(await missingPrograms(config)).map((problem) => `on this machine, ${problem}`),
       ...routeWarnings(config),
       ...valueWarnings,
       ...gapWarnings(config),
@@ -184,6 +194,7 @@ export async function check(options: ConfigOptions & { readonly json?: boolean }
   )
   for (const line of [...virtualAddressLines(config), ...heapLines(config), ...tcpLines(config)])
     print(line)
+  for (const line of commandLines(config)) print(line)
   if (config.routes.length > 0) print(`\n${routesTable(config.routes)}`)
 }
 

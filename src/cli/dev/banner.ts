@@ -2,6 +2,7 @@
 import { describeRoutes } from '../../admin/describe-routes.ts'
 import { bold, columnsOf, table } from '../../admin/text.ts'
 import { type Address, formatAddress, isWildcard, parseAddress } from '../../base/address.ts'
+import { devNodeOf } from '../../config/command-line.ts'
 import { findConfig } from '../../config/find.ts'
 import type { Config } from '../../config/schema.ts'
 import { isRegexPath } from '../../config/text/key-parts.ts'
@@ -41,8 +42,15 @@ export function bannerText(init: BannerInit): string {
     `  npx aries status${option}`,
     `  npx aries ps${option}`,
     `  logs in ${formatFile(logFolder)}; Ctrl-C ends everything`,
-    '  a changed module of a task or a worker is deployed when it is saved',
+    ...reloadLines(config, option),
   ].join('\n')
+}
+
+function reloadLines({ tasks, classes, commands }: Config, option: string): string[] {
+  const ofModules = '  a changed module of a task or a worker is deployed when it is saved'
+  if (!commands) return [ofModules]
+  const ofCommands = `  npx aries deploy${option} restarts a command; a saved file does not`
+  return tasks.size + classes.size > 0 ? [ofModules, ofCommands] : [ofCommands]
 }
 
 function membersTable({ config, pids, upstreams }: BannerInit): string {
@@ -61,6 +69,12 @@ function membersTable({ config, pids, upstreams }: BannerInit): string {
       'node',
       pid(id),
       `data ${formatAddress(host, data)}, admin ${formatAddress(host, admin)}`,
+    ]),
+    ...Array.from(config.commands?.values() ?? [], (command) => [
+      command.name,
+      'command',
+      '-',
+      `one copy on ${devNodeOf(command, map)}`,
     ]),
     ...(upstreams.length === 0
       ? []
@@ -105,7 +119,7 @@ function examplesTable(config: Config, url: string): string {
     if (isRegexPath(path)) return [`  ${path}`, '']
     const host = config.routes[i]!.host?.replace('*', 'a')
     const header = host === undefined ? '' : `-H 'Host: ${host}' `
-    const name = kind === 'upstreams' ? '' : (targets[0] ?? '')
+    const name = kind === 'upstreams' || kind === 'command' ? '' : (targets[0] ?? '')
     const sample = path.replace(/:[^/]+/g, 'a').replace(/\*$/, '')
     const example = `${url}${sample}${QUERIES[name] ?? ''}`
     const quoted = example.includes('?') ? `'${example}'` : example

@@ -207,7 +207,10 @@ export class DevCluster {
 
   /** `first`: an exit means that the process cannot run at all. Later exits are handled by the restart. */
   async #waitReady(child: DevChild, first: boolean): Promise<void> {
-    const deadlineMs = performance.now() + READY_TIMEOUT_MS
+    // A node is ready when its first copies have started or failed.
+    const commands = [...(this.#config.commands?.values() ?? [])]
+    const copiesMs = Math.max(0, ...commands.map(({ startTimeoutMs }) => startTimeoutMs))
+    const deadlineMs = performance.now() + READY_TIMEOUT_MS + copiesMs
     const probe = this.#probes.get(child.id)!
     for (;;) {
       const why = await probe()

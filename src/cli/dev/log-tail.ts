@@ -24,6 +24,7 @@ interface LogLine {
   readonly msg?: string
   readonly component?: string
   readonly worker?: unknown
+  readonly command?: unknown
   readonly err?: { readonly message?: string; readonly stack?: unknown }
   readonly stack?: unknown
   readonly why?: unknown
@@ -107,10 +108,12 @@ function printable(line: string): string {
 }
 
 /** Returns undefined for entries below the level `warn`. */
-function shortLog({ level, component, worker, msg, err, why, stack }: LogLine): string | undefined {
+function shortLog(line: LogLine): string | undefined {
+  const { level, component, worker, command, msg, err, why, stack } = line
   if (!['warn', 'error', 'fatal'].includes(level)) return undefined
   const from = component === undefined ? '' : `${component}: `
-  const of = typeof worker === 'string' ? `${worker}: ` : ''
+  const source = worker ?? command
+  const of = typeof source === 'string' ? `${source}: ` : ''
   const reason = err?.message ?? why
   const because = typeof reason === 'string' ? ` (${reason})` : ''
   const text = `${level}: ${from}${of}${msg ?? ''}${because}`.slice(0, LINE_CHARACTERS_MAX)

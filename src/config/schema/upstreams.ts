@@ -130,7 +130,9 @@ export const backendsSchema = z
   .record(
     label,
     z.union([
-      backendSchema.describe('Servers that Aries does not manage.'),
+      backendSchema.describe(
+        'Servers that Aries does not manage. A backend can have a `command` instead.',
+      ),
       commandBackendSchema.describe('A program that the nodes run.'),
     ]),
   )
