@@ -22,6 +22,7 @@ export const EXAMPLES: Readonly<Record<string, string>> = {
     'upstreams: [http://10.0.0.1:8080, http://10.0.0.2:8080]',
     'health: { path: /ready }',
   ),
+  'backends.<name> with command': backend('command: npm start', 'copies: 2', 'readyPath: /ready'),
   'backends.<name>.upstreams[]': backend(
     'upstreams:',
     '  - { url: http://10.0.0.1:8080, capacity: 16 }',
@@ -71,6 +72,7 @@ export const EXAMPLES: Readonly<Record<string, string>> = {
   'routes[] with redirect': 'routes:\n  - { path: /old/*, redirect: /new/*, status: 301 }',
   'routes[].respond': 'routes:\n  - { path: /ping, respond: { status: 200, body: pong } }',
   'routes[] with backend': `${backend(APP)}\nroutes:\n  - { path: /*, backend: app }`,
+  'routes[] with command': 'routes:\n  - { path: /*, command: npm start }',
   'routes[] with file': 'routes:\n  - { path: /robots.txt, file: ../public/robots.txt }',
   'listeners[]': "listeners:\n  - { name: local, http: 'unix:/run/aries/http.sock', mode: '660' }",
   'listeners[].proxyProtocol':

@@ -42,6 +42,8 @@ interface Nested {
 
 /** Sections that come first, because many others repeat their keys. */
 const FIRST = ['health', 'outliers', 'backends', 'routes', 'listeners']
+/** Sections that describe their first alternative themselves. The other alternatives refer to its keys. */
+const WITH_USUAL_KIND = ['backends.<name>']
 const DAY_MS = 86_400_000
 
 const SYNTAX = `- Unknown keys are errors, and a member that finds a mistake keeps its last valid configuration. \`aries check\` validates both files.
@@ -152,6 +154,13 @@ function nested(name: string, schema: Schema, printed: Printed): Nested {
   const [first] = branches
   if (first === undefined) return { parts: [], pointer: '' }
   if (branches.length === 1) return section(name, first, printed)
+  if (WITH_USUAL_KIND.includes(name)) {
+    const parts = branches.flatMap((branch) => {
+      const own = branch === first ? name : `${name} with ${branch.required!.join(', ')}`
+      return section(own, branch, printed, { intro: branch.description ?? '' }).parts
+    })
+    return { parts, pointer: '' }
+  }
   const all = branches.flatMap(entriesOf)
   if (all.length === branches.length && all.every(([, { type }]) => type === 'string')) {
     const properties = Object.fromEntries(all)

@@ -27,6 +27,7 @@ const TOPICS: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   },
   'Targets and files': {
     attempts: 'no node has accepted a request for its worker in {ATTEMPTS_MAX} attempts.',
+    copyWaits: '{WAITING_MAX} requests wait for the start of a [command](commands.md).',
     responseHeadBytes:
       'a response head exceeds {RESPONSE_HEAD_BYTES_MAX}, or {SENT_HEAD_BYTES_MAX} for an HTTP/2 client.',
     interimResponses: 'a target sends more than {INTERIMS_PER_SECOND_MAX} 1xx responses a second.',
