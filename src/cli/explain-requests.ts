@@ -1,6 +1,7 @@
 import type { AttemptDetail, RequestDetail, TargetCost } from '../admin/request-detail.ts'
 import { ageSince, type Column, harmless, milliseconds, table } from '../admin/text.ts'
 import { AriesError } from '../base/errors.ts'
+import { commandIn } from '../config/command-line.ts'
 import { eachFront } from './admin/client.ts'
 import type { ReadOptions } from './terminal/options.ts'
 import { print, printJson } from './terminal/output.ts'
@@ -23,7 +24,7 @@ const LIST: readonly Column<RequestDetail>[] = [
 
 const ATTEMPTS: readonly Column<AttemptDetail>[] = [
   { title: 'ATTEMPT', cell: ({ why }, i) => `${i + 1} ${why}` },
-  { title: 'TARGET', cell: ({ target }) => target },
+  { title: 'TARGET', cell: targetOf },
   { title: 'BY', cell: ({ by = '' }) => by },
   { title: 'WAITED', right: true, cell: ({ waitedMs }) => timeText(waitedMs) },
   { title: 'CHOSEN', right: true, cell: ({ chosenMs }) => timeText(chosenMs) },
@@ -74,9 +75,10 @@ function detailText(detail: RequestDetail): string {
     lines.push(harmless(`last target ${target}: its log may have more about request ${id}`))
   }
   if (attempts.length > 0) lines.push('', table(ATTEMPTS, attempts))
-  for (const [i, { candidates = [], target: chosen }] of attempts.entries()) {
+  for (const [i, attempt] of attempts.entries()) {
+    const { candidates = [] } = attempt
     if (candidates.length === 0) continue
-    lines.push('', `candidates of attempt ${i + 1}`, candidatesText(candidates, chosen))
+    lines.push('', `candidates of attempt ${i + 1}`, candidatesText(candidates, targetOf(attempt)))
   }
   if (unchosen !== undefined && unchosen.length > 0) {
     lines.push(
@@ -86,6 +88,12 @@ function detailText(detail: RequestDetail): string {
     )
   }
   return lines.join('\n')
+}
+
+/** For a command, the copy among the candidates, as in `command:web n1:41234`. */
+function targetOf({ target, address, candidates }: AttemptDetail): string {
+  if (commandIn(target) === undefined) return target
+  return candidates?.find(({ id }) => id.endsWith(`:${address.port}`))?.id ?? target
 }
 
 function endText(status: number, error: string | undefined): string {

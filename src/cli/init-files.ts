@@ -1,4 +1,4 @@
-/** The files that `aries init` creates. `{project}` is replaced with the name of the project. */
+/** The files that `aries init` creates. In the cluster file, `{project}` is replaced with the name of the project. */
 import { GENERATED_MAP, PROJECT_SETTING } from '../config/project.ts'
 
 export interface Manifest {

@@ -55,8 +55,9 @@ export async function init(name: string, { command }: { command?: string }): Pro
       continue
     }
     ensureFolder(dirname(path), 'ARIES_E_FILE')
+    const content = file === 'config/cluster.yaml' ? text.replace('{project}', project) : text
     // `wx` fails if another process has created the file in the meantime.
-    writeFileSync(path, text.replaceAll('{project}', project), { flag: 'wx' })
+    writeFileSync(path, content, { flag: 'wx' })
     created.push(file)
   }
   // An existing package.json may need other packages.

@@ -136,7 +136,7 @@ export function isUndoing(stage: Stage): boolean {
   return isAtLeast(stage, 'undoing-tasks') && stage !== 'accepted'
 }
 
-const STAGE_TEXTS: Readonly<Record<Stage, string>> = {
+export const STAGE_TEXTS: Readonly<Record<Stage, string>> = {
   starting: 'the new processes are starting',
   share: 'a twentieth of the workers runs the new code',
   workers: 'all workers run the new code',

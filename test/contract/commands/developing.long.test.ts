@@ -135,6 +135,6 @@ backends:
     'backends.c.pin: n9 is not a node of the cluster file',
   )
   const alone = t.testdir({ 'aries.yaml': `${LISTENER}routes: [{ path: /*, command: ./a }]` })
-  const { stderr } = await aries(['check'], { cwd: alone })
+  const { stderr } = await aries(['check', '--config', 'aries.yaml'], { cwd: alone })
   t.match(stderr, /cluster\.yaml: there is no such file; .*run on nodes, as do commands/)
 })

@@ -133,6 +133,17 @@ await t.test('tables, the page and the metrics have the copies', async (t) => {
   t.match(metrics, /^aries_node_copy_restarts_total\{.*command="web".*\} [1-9]/m)
 })
 
+await t.test('the record of a request names the copy that was chosen', async (t) => {
+  await (await fetch(shop.url, { headers: { 'x-request-id': 'to-a-copy' } })).text()
+  let text = ''
+  const isRecorded = async (): Promise<boolean> => {
+    text = (await fleet.aries('explain', '--request', 'to-a-copy')).stdout
+    return text !== ''
+  }
+  await until('the front has the record', isRecorded, PATIENCE_MS)
+  t.match(text, /^command:web n[12]:\d+ .* chosen$/m)
+})
+
 await t.test('the logs have the output of each command', async (t) => {
   t.match((await fleet.aries('logs')).stdout, /^\S+ n2 web {2}v2 listens$/m)
   t.match((await fleet.aries('logs', '--command', 'web')).stdout, 'v2 listens')
