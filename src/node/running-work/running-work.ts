@@ -5,7 +5,6 @@ import { addLimitCount } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
 import { type Clock, sleep } from '../../base/world.ts'
 import { type ResponseQuery, WAITING } from '../../wire/rpc.ts'
-import type { Copies } from '../commands/copies.ts'
 import type { HostProcess } from '../processes/host-process.ts'
 import type { Hosts } from '../processes/hosts.ts'
 import type { PoolProcess } from '../processes/pool-process.ts'
@@ -27,7 +26,11 @@ interface RunningWorkDeps {
   readonly node: string
   readonly hosts: Hosts
   readonly pools: Pools
-  readonly copies: Pick<Copies, 'finishing' | 'isWaiting'>
+  /** See `Copies`. */
+  readonly copies: {
+    readonly finishing: { readonly responses: number; readonly untilMs: number }
+    readonly isWaiting: boolean
+  }
   readonly waits: MoveWaits
   readonly log: Logger
   readonly clock: Clock

@@ -1,8 +1,8 @@
 /** Turns a command line into a program with arguments, and finds out whether the machine has that program. */
 import { access, constants, stat } from 'node:fs/promises'
 import { basename, delimiter, resolve } from 'node:path'
-import { programOf } from '../../config/command-line.ts'
-import type { CommandLine } from '../../config/schema/command.ts'
+import { programOf } from '../../../config/command-line.ts'
+import type { CommandLine } from '../../../config/schema/command.ts'
 
 const PACKAGE_MANAGERS = ['npm', 'npx', 'yarn', 'pnpm']
 
