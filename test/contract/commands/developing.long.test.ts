@@ -6,11 +6,11 @@ import { parse } from 'yaml'
 import { aries, MAIN } from '../../helpers/aries.ts'
 import { configFolder } from '../../helpers/config-folder.ts'
 import { DEV_TIMEOUT_MS, startDev, untilReady } from '../../helpers/dev-process.ts'
+import { isAlive } from '../../helpers/exit.ts'
 import { AS_MACOS } from '../../helpers/platform.ts'
 import { freePorts } from '../../helpers/ports.ts'
 import { until } from '../../helpers/until.ts'
 import { get } from '../releases/fleet.ts'
-import { isRunning } from './shop.ts'
 
 const LISTENER = 'listeners: [{ http: 127.0.0.1:18080 }]\n'
 const manifest = (start: string): string => JSON.stringify({ scripts: { start } })
@@ -55,7 +55,7 @@ await t.test('`aries dev` runs one copy of what `aries init` names, also on macO
   t.not(next, pid, 'a deploy restarts the command')
   dev.process.kill('SIGINT')
   await dev.ended
-  await until('no copy is left', () => ![pid, next].map(Number).some(isRunning))
+  await until('no copy is left', () => ![pid, next].map(Number).some(isAlive))
 })
 
 await t.test('`aries init` suggests a start script, unless that starts Aries', async (t) => {
