@@ -49,7 +49,7 @@ export class CopyUse {
   }
 
   dismissAll(): void {
-    for (const client of [...this.#clients.keys()]) {
+    for (const client of Array.from(this.#clients.keys())) {
       if (!client.isEndless || this.#dismissedMs.has(client)) continue
       this.#dismissedMs.set(client, cachedNowMs())
       client.dismiss()

@@ -26,7 +26,7 @@ export class CopyWait {
   }
 
   #poll(): void {
-    for (const retry of [...this.#waiting]) if (retry()) this.#waiting.delete(retry)
+    for (const retry of Array.from(this.#waiting)) if (retry()) this.#waiting.delete(retry)
     if (this.#waiting.size > 0) return
     clearInterval(this.#polling)
     this.#polling = undefined

@@ -58,9 +58,9 @@ export class CommandRollout {
     const { generation, codes } = this.#next
     for (const [name, command] of config.commands ?? []) {
       const old = copies.accepted.codes.get(name)
-      // It only serves until the fronts have dropped its routes.
-      if (command.isRemoved) old && codes.set(name, old)
-      else codes.set(name, copies.codeOf(command, generation, config))
+      // A removed command only serves until the fronts have dropped its routes.
+      const code = command.isRemoved ? old : copies.codeOf(command, generation, config)
+      if (code) codes.set(name, code)
     }
     this.#fresh = [...codes.values()].filter((code) => code.generation === generation)
     this.#old = this.#fresh.flatMap(({ name }) => copies.accepted.codes.get(name) ?? [])

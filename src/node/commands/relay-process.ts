@@ -109,7 +109,7 @@ export class RelayProcess {
     this.#child = undefined
     this.#restarts++
     const how = `was killed because the relay process of the node ${relayEnd}; see the log of the node`
-    for (const [id, events] of [...this.#copies]) {
+    for (const [id, events] of Array.from(this.#copies)) {
       events.failed({ id, end: { how, output: '', wasKilled: true } })
       this.#onGone(id)
     }
