@@ -12,7 +12,7 @@ import { HostWatch } from '../../src/node/processes/host-watch.ts'
 import { IsolatedHosts } from '../../src/node/processes/isolated-hosts.ts'
 import { OpenWorkers } from '../../src/node/processes/open-workers.ts'
 import type { PrintedLine } from '../../src/wire/printed.ts'
-import { noCopies } from '../helpers/no-copies.ts'
+import { noCopies } from '../simulator/pushes/no-copies.ts'
 
 const ROUND_MS = 100
 

@@ -8,7 +8,7 @@ import { killGroup } from '../../base/kill-group.ts'
 import type { CommandLine } from '../../config/schema/command.ts'
 import { interpolate } from '../../config/text/interpolate.ts'
 import { commandEnvironment } from '../../node/commands/environment.ts'
-import { argvOf } from '../../node/commands/program.ts'
+import { argvOf } from '../../node/commands/relay/program.ts'
 import { refuse } from '../shared/manifest.ts'
 import type { RunResult } from './owner-check.ts'
 

@@ -1,5 +1,5 @@
-import { realWorld } from '../../src/base/world.ts'
-import { Copies } from '../../src/node/commands/copies.ts'
+import { realWorld } from '../../../src/base/world.ts'
+import { Copies } from '../../../src/node/commands/copies.ts'
 
 /** The copies of a node without commands, for a deploy that runs outside a node. */
 export function noCopies(): Copies {
