@@ -350,13 +350,13 @@ function dispatcherOf(address: UpstreamAddress, tls?: UpstreamTls): LateAgent | 
   const secure = isSecure(address) ? new TlsConnector(address, tls) : undefined
   const connect: Connector = (_, done) => {
     const socket = secure?.connect('h2', first) ?? connectClear(address, first)
-    // undici chooses the protocol by this property.
-    if (!secure) Object.assign(socket, { alpnProtocol: 'h2' })
     const failed = (error: Error): void => done(error, null)
     socket.once('error', failed)
     socket.setTimeout(CONNECT_TIMEOUT_MS, () => socket.destroy(new Error('no connection')))
     socket.once('encrypted' in socket ? 'secureConnect' : 'connect', () => {
       socket.off('error', failed).setTimeout(0)
+      // undici chooses the protocol by this property, which the handshake with a relay overwrites.
+      if (!secure) Object.assign(socket, { alpnProtocol: 'h2' })
       done(null, socket)
     })
   }

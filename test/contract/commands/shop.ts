@@ -38,6 +38,7 @@ export interface Copy {
   readonly command: string
   readonly state: string
   readonly pid: number
+  readonly port: number
   readonly restarts: number
 }
 

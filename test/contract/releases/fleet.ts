@@ -69,7 +69,7 @@ export class Fleet {
   async start(
     machine: string,
     id: string,
-    admin: number,
+    admin: number | string,
     env: Record<string, string> = {},
     wrapper: readonly string[] = [],
     flags: readonly string[] = [],
@@ -131,8 +131,9 @@ export class Fleet {
   }
 }
 
-export async function isOk(port: number, path: string): Promise<boolean> {
-  const response = await fetch(`http://127.0.0.1:${port}${path}`)
+/** `at`: a port of loopback, or `host:port`. */
+export async function isOk(at: number | string, path: string): Promise<boolean> {
+  const response = await fetch(`http://${typeof at === 'number' ? `127.0.0.1:${at}` : at}${path}`)
   await response.arrayBuffer()
   return response.ok
 }

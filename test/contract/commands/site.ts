@@ -1,0 +1,128 @@
+/** Machines with networks of their own that accept releases. Call `inOwnNetwork` first. */
+import { chmodSync, readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { stringify } from 'yaml'
+import { aries, type Outcome } from '../../helpers/aries.ts'
+import { withHeuristics } from '../../helpers/cluster.ts'
+import { Machines, STORE_ADDRESS, SWITCH_SUBNET } from '../../helpers/machines.ts'
+import { startPostgres } from '../../helpers/postgres.ts'
+import { until } from '../../helpers/until.ts'
+import { Fleet, KEY, PATIENCE_MS } from '../releases/fleet.ts'
+import type { Copy } from './shop.ts'
+
+/** The `ports` of each node. */
+export const PORTS = { first: 7400, last: 7431 }
+/** As under the shipped units, nobody may write into a release. */
+const WITHOUT_PRIVILEGES = ['setpriv', '--inh-caps=-all', '--bounding-set=-all']
+
+export interface Member {
+  readonly id: string
+  readonly pid: number
+  readonly copies?: Omit<Copy, 'node'>[]
+  readonly processes?: { role: string; pid: number; port: number }[]
+}
+
+export class Site {
+  readonly fleet: Fleet
+  readonly machines: Machines
+  readonly #store: string
+
+  private constructor(fleet: Fleet, machines: Machines, store: string) {
+    this.fleet = fleet
+    this.machines = machines
+    this.#store = store
+  }
+
+  /** `layout`: the members of each machine, with at most one front and one node. */
+  static async open(
+    t: ConstructorParameters<typeof Fleet>[0],
+    layout: readonly (readonly string[])[],
+    env: Record<string, string> = {},
+  ): Promise<Site> {
+    const machines = await Machines.start(layout.length)
+    const postgres = await startPostgres({ at: { host: STORE_ADDRESS, from: SWITCH_SUBNET } })
+    t.teardown(async () => {
+      await postgres.stop()
+      await machines.stop()
+    })
+    const fleet = new Fleet(t)
+    const members = layout.flatMap((ids, i) =>
+      ids.map((id) => ({ id, i, host: machines.address(i), isFront: id.startsWith('f') })),
+    )
+    const ports = `${PORTS.first}-${PORTS.last}`
+    const cluster = stringify({
+      cluster: 'site',
+      epoch: 1,
+      fronts: members.flatMap(({ id, host, isFront }) =>
+        isFront ? { id, host, gossip: 7100, admin: 7300 } : [],
+      ),
+      nodes: members.flatMap(({ id, host, isFront }) =>
+        isFront ? [] : { id, host, gossip: 7101, data: 7201, admin: 7301, ports },
+      ),
+    })
+    fleet.write({ 'config/cluster.yaml': cluster })
+    for (const i of layout.keys()) {
+      fleet.setUp(`m${i}`, {
+        'aries.yaml': `keyFile: ./key\nencryption: required\nreleases: { folder: ../var }\nstore: ${postgres.url}\n`,
+        'cluster.yaml': cluster,
+        key: `${KEY}\n`,
+      })
+      chmodSync(join(fleet.root, `m${i}/etc/key`), 0o600)
+    }
+    await Promise.all(
+      members.map(({ id, i, host, isFront }) =>
+        fleet.start(`m${i}`, id, `${host}:${isFront ? 7300 : 7301}`, env, [
+          ...machines.on(i),
+          ...WITHOUT_PRIVILEGES,
+        ]),
+      ),
+    )
+    return new Site(fleet, machines, postgres.url)
+  }
+
+  /** The address of the first machine. */
+  get host(): string {
+    return this.machines.address(0)
+  }
+
+  get key(): string {
+    return readFileSync(join(this.fleet.root, 'm0/etc/key'), 'utf8').trim()
+  }
+
+  configure(settings: Record<string, unknown>, heuristics: 'none' | 'all' = 'none'): void {
+    const { host, username, pathname } = new URL(this.#store)
+    const all = {
+      edition: 2,
+      // A release must not have the password, so the machines replace this setting.
+      store: `postgres://${username}@${host}${pathname}`,
+      gossip: { preset: 'lan' },
+      front: { shards: 1, shedLagMs: '1m', connectTimeoutMs: '1m' },
+      host: { spare: false, leaseMs: '10s' },
+      pool: { threads: 1 },
+      ...settings,
+    }
+    this.fleet.write({ 'config/aries.yaml': stringify(withHeuristics(heuristics, all)) })
+  }
+
+  /** Runs a command as the operator of the first machine. */
+  aries(...args: string[]): Promise<Outcome> {
+    return aries(args, { cwd: join(this.fleet.root, 'm0/etc') })
+  }
+
+  async status(): Promise<Member[]> {
+    return JSON.parse((await this.aries('status', '--json')).stdout).status
+  }
+
+  /** Resolves when exactly so many copies are left, and all are ready. */
+  async settled(count: number): Promise<Copy[]> {
+    let copies: Copy[] = []
+    const holds = async (): Promise<boolean> => {
+      copies = (await this.status()).flatMap(({ id: node, copies = [] }) =>
+        copies.map((copy) => ({ ...copy, node })),
+      )
+      return copies.length === count && copies.every(({ state }) => state === 'ready')
+    }
+    await until(`${count} copies are ready`, holds, PATIENCE_MS)
+    return copies
+  }
+}
