@@ -283,15 +283,16 @@ class Http1Pool implements UpstreamPool, TargetPool {
   }
 
   targetDown(id: string): void {
-    const connections = Array.from(this.#open).filter(
-      ({ target }) => (target.node ?? target.id) === id,
-    )
-    for (const connection of connections) connection.targetDown()
+    for (const connection of this.#connectionsTo(id)) connection.targetDown()
   }
 
   targetSilent(id: string, silence: Silence): void {
-    const connections = Array.from(this.#open).filter((connection) => connection.target.id === id)
-    for (const connection of connections) connection.targetSilent(silence)
+    for (const connection of this.#connectionsTo(id)) connection.targetSilent(silence)
+  }
+
+  /** To that node, or to its copies. */
+  #connectionsTo(id: string): UpstreamConnection[] {
+    return Array.from(this.#open).filter(({ target }) => (target.node ?? target.id) === id)
   }
 
   destroy(): void {

@@ -406,6 +406,7 @@ export class Shard {
     this.#links.nodeDown(node)
     this.#resolver.nodeDown(node)
     this.#engine.targetDown(node)
+    this.#tcpProxy.nodeDown(node)
   }
 
   /** Lets running requests finish. `spreadMs`: another process takes over, and clients move there in this time. */

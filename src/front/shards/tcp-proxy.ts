@@ -83,6 +83,8 @@ export class TcpProxy {
   readonly #balance: UpstreamBalance
   #limits: TcpLimits
   readonly #clients = new ArraySet<Connection>('TCP clients')
+  /** By the connection to a relay: its node. */
+  readonly #relayed = new Map<Connection, string>()
   readonly #backends = new WeakMap<CompiledBackend, OpenBackend>()
 
   constructor(deps: TcpDeps, limits: TcpLimits) {
@@ -171,6 +173,11 @@ export class TcpProxy {
     })
   }
 
+  /** Resets the clients of the copies on a dead node, whose machine may never end their connections. */
+  nodeDown(node: string): void {
+    for (const [server, each] of this.#relayed) if (each === node) server.destroy()
+  }
+
   /** Waits at most `graceMs` for the connections to end, then cuts them. */
   async close(graceMs: number): Promise<void> {
     const timer = setTimeout(() => {
@@ -235,6 +242,7 @@ export class TcpProxy {
     const version = backend.proxyVersions.get(target.id)
     const startedMs = performance.now()
     forwarding.server = server
+    if (isRelayed) this.#relayed.set(server, address.copy!.node)
     outcome.target = target.id
     outcome.attempts += 1
     meter.attemptStarted()
@@ -268,6 +276,7 @@ export class TcpProxy {
       stopWaiting()
       client.off('close', abandon)
       forwarding.server = undefined
+      this.#relayed.delete(server)
       if (connected && !server.readableEnded) reportIfDropped()
       meter.attemptEnded()
       meter.closed()
