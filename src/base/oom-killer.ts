@@ -1,7 +1,8 @@
 /** What a process tells Linux's OOM killer, and learns from it. Other systems have none. */
-import { writeFileSync } from 'node:fs'
+import { readFileSync, writeFileSync } from 'node:fs'
 import { Cgroup } from './cgroup.ts'
 
+const SCORE_FILE = '/proc/self/oom_score_adj'
 const OOM_SCORE_MAX = '1000'
 
 let cgroup: Cgroup | undefined
@@ -14,9 +15,25 @@ export function oomKills(): number {
 
 /** When memory runs out, the kernel ends this process before the others. */
 export function beKilledFirst(): void {
+  unlessFailed(() => writeFileSync(SCORE_FILE, OOM_SCORE_MAX))
+}
+
+/** The same for the children that `spawn` starts. They inherit the score, so none of their own children can miss it. */
+export function spawnKilledFirst<Child>(spawn: () => Child): Child {
+  const own = unlessFailed(() => readFileSync(SCORE_FILE, 'latin1'))
+  beKilledFirst()
   try {
-    writeFileSync('/proc/self/oom_score_adj', OOM_SCORE_MAX)
+    return spawn()
+  } finally {
+    if (own !== undefined) unlessFailed(() => writeFileSync(SCORE_FILE, own))
+  }
+}
+
+/** Without the score, the kernel ends the largest process. */
+function unlessFailed<Result>(act: () => Result): Result | undefined {
+  try {
+    return act()
   } catch {
-    // The kernel then ends the largest process.
+    return undefined
   }
 }

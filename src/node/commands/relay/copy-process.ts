@@ -3,6 +3,7 @@ import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Address } from '../../../base/address.ts'
+import { spawnKilledFirst } from '../../../base/oom-killer.ts'
 import type { Outbox } from '../../../host/authors/printed.ts'
 import { signalGroup } from '../../jobs/keeper/process-group.ts'
 import { CopyOutput } from './copy-output.ts'
@@ -120,12 +121,10 @@ export class CopyProcess {
     const env = { ...this.#start.env, PORT: String(this.port) } as NodeJS.ProcessEnv
     for (const name of Object.keys(own)) env[name] = withPort(env[name]!)
     const [program, ...args] = argvOf(typeof command === 'string' ? command : command.map(withPort))
-    const child = spawn(program, args, {
-      cwd,
-      env,
-      stdio: ['ignore', 'pipe', 'pipe'],
-      detached: true,
-    })
+    // Hosts have the same score. Without it, they would all be killed before a copy that leaks.
+    const child = spawnKilledFirst(() =>
+      spawn(program, args, { cwd, env, stdio: ['ignore', 'pipe', 'pipe'], detached: true }),
+    )
     if (child.pid === undefined) throw (await once(child, 'error'))[0]
     this.pid = child.pid
     return child
