@@ -21,7 +21,7 @@ const HELLO_LIMITS = {
   setting: 'fixed.firstBytes',
   what: 'the handshake at the relay of commands',
 }
-/** Of the connections that have not named a copy yet, the oldest makes room for a new one. */
+/** Of the connections that have not shown the key yet, the oldest makes room for a new one. */
 const STRANGERS_MAX = 4_096
 const SOCKET_OPTIONS = { allowHalfOpen: true, noDelay: true }
 
@@ -44,6 +44,7 @@ export function serveRelay(
     copy.on('error', ignore).once('close', abandon)
     copy.once('connect', () => tls.accept(front))
     handshakes.set(front, (secured) => {
+      strangers.delete(front)
       front.off('close', abandon)
       copy.off('close', abandon)
       pass(secured, copy)
@@ -51,11 +52,13 @@ export function serveRelay(
     })
   }
   const server = createServer(SOCKET_OPTIONS, (front) => {
-    front.on('error', ignore)
-    if (strangers.size >= STRANGERS_MAX) strangers.values().next().value!.destroy()
+    front.on('error', ignore).once('close', () => strangers.delete(front))
+    if (strangers.size >= STRANGERS_MAX) {
+      const [oldest] = strangers
+      strangers.delete(oldest!.destroy())
+    }
     strangers.add(front)
     readFirst(front, HELLO_LIMITS, nameIn, (hello) => {
-      strangers.delete(front)
       const address = hello instanceof AriesError ? undefined : find(hello.name)
       if (address === undefined) front.destroy()
       else open(front, address)
