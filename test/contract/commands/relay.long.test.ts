@@ -51,7 +51,7 @@ function push(version: string): Promise<string> {
     backends: {
       web: backend('http', { health: { ...health, path: '/health' }, sticky: { cookie: 'copy' } }),
       rpc: backend('grpc', { protocol: 'h2c', health: { ...health, kind: 'grpc' } }),
-      raw: backend('tcp', {}),
+      raw: backend('tcp', { health: { ...health, idleIntervalMs: 200 } }),
     },
     routes: [
       { path: '/shop.Echo/*', backend: 'rpc' },
@@ -158,6 +158,12 @@ await t.test('requests, uploads and streams reach both machines', async (t) => {
   await until('the copy learns that the client has left', async () => (await heldAt(cookie)) === 0)
 })
 
+await t.test('a response that refuses an upload arrives', async (t) => {
+  const statuses = new Set<string>()
+  for (let i = 0; i < 40; i++) statuses.add(await post('/refuse', '', LARGE).catch(String))
+  t.same([...statuses], ['413'])
+})
+
 await t.test('gRPC has its trailers', async (t) => {
   await untilServedBy(BOTH, async () => (await callEcho(Buffer.from(SECRET))).copy)
   const { status, echo } = await callEcho(LARGE)
@@ -168,6 +174,15 @@ await t.test('gRPC has its trailers', async (t) => {
 await t.test('each direction of a TCP connection ends by itself', async (t) => {
   const { socket } = await openTcp()
   t.equal(await text(socket.end(LARGE)), DIGEST)
+})
+
+await t.test('checks that only connect leave no connection at a copy', async (t) => {
+  const isAlone = async (): Promise<boolean> => {
+    const { socket, copy } = await openTcp()
+    await text(socket.end())
+    return copy.endsWith(' 1')
+  }
+  await t.resolves(until('a client has the only connection', isAlone))
 })
 
 await t.test('a copy that fails its HTTP or gRPC check gets no requests', async (t) => {

@@ -71,10 +71,14 @@ export class Site {
     }
     await Promise.all(
       members.map(({ id, i, host, isFront }) =>
-        fleet.start(`m${i}`, id, `${host}:${isFront ? 7300 : 7301}`, env, [
-          ...machines.on(i),
-          ...WITHOUT_PRIVILEGES,
-        ]),
+        fleet.start(
+          `m${i}`,
+          id,
+          `${host}:${isFront ? 7300 : 7301}`,
+          env,
+          [...machines.on(i), ...WITHOUT_PRIVILEGES],
+          isFront ? ['--supervise'] : [],
+        ),
       ),
     )
     return new Site(fleet, machines, postgres.url)

@@ -3,7 +3,7 @@
  * as the server of its handshake. The handshake goes on only when the copy has accepted a connection, so a front learns
  * of a dead copy before it sends a request. No byte is passed on unless the front has the cluster key.
  */
-import { connect, createServer, type Socket } from 'node:net'
+import { createServer, type Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
 import type { Address } from '../../../base/address.ts'
 import { AriesError } from '../../../base/errors.ts'
@@ -14,6 +14,7 @@ import { readFirst } from '../../../front/listeners/first-bytes.ts'
 import { keepAlive } from '../../../net/keep-alive.ts'
 import { TlsAcceptor } from '../../../net/member-tls.ts'
 import { belowTls, reset } from '../../../net/reset.ts'
+import { ReadAfterErrorSocket } from '../../../net/sockets.ts'
 
 const HELLO_LIMITS = {
   bytesMax: 4_096,
@@ -23,7 +24,8 @@ const HELLO_LIMITS = {
 }
 /** Of the connections that have not shown the key yet, the oldest makes room for a new one. */
 const STRANGERS_MAX = 4_096
-const SOCKET_OPTIONS = { allowHalfOpen: true, noDelay: true }
+/** How long a side may still send when the other side has ended, or has broken off. */
+const LINGER_MS = { ended: 5_000, broken: 250 }
 
 /** Resolves with its port. `find`: the address of a ready copy. */
 export function serveRelay(
@@ -35,7 +37,7 @@ export function serveRelay(
   const handshakes = new WeakMap<Duplex, (secured: Socket) => void>()
   const tls = new TlsAcceptor(tokens, (secured) => handshakes.get(belowTls(secured))?.(secured))
   const open = (front: Socket, address: Address): void => {
-    const copy = connect({ ...address, ...SOCKET_OPTIONS })
+    const copy = new ReadAfterErrorSocket({ allowHalfOpen: true }).setNoDelay().connect(address)
     const abandon = (): void => {
       front.destroy()
       copy.destroy()
@@ -47,11 +49,13 @@ export function serveRelay(
       strangers.delete(front)
       front.off('close', abandon)
       copy.off('close', abandon)
+      // Not earlier: a health check leaves during the handshake, and a program may serve one connection at a time.
+      secured.allowHalfOpen = true
       pass(secured, copy)
       pass(copy, secured)
     })
   }
-  const server = createServer(SOCKET_OPTIONS, (front) => {
+  const server = createServer({ noDelay: true }, (front) => {
     front.on('error', ignore).once('close', () => strangers.delete(front))
     if (strangers.size >= STRANGERS_MAX) {
       const [oldest] = strangers
@@ -74,14 +78,27 @@ function nameIn(bytes: Buffer): { name: string; used: 0 } | undefined {
   return hello && { name: hello.serverName ?? '', used: 0 }
 }
 
-/** A connection that breaks resets the other side, which must not take a part of the data for all of it. */
 function pass(from: Socket, to: Socket): void {
   keepAlive(from)
-  from.on('error', ignore).once('close', () => {
-    if (from.readableEnded) to.destroySoon()
-    else reset(to)
-  })
+  from.on('error', ignore).once('close', () => closeWith(to, from))
   from.pipe(to)
+}
+
+/**
+ * A connection that breaks resets the other side, which must not take a part of the data for all of it. That side gets a
+ * moment to read first, because a front whose upload fails would lose the response that refuses the upload.
+ */
+function closeWith(socket: Socket, closed: Socket): void {
+  if (socket.destroyed) return
+  socket.unpipe(closed).resume()
+  const linger = (ms: number, end: () => void): void => {
+    const timer = setTimeout(end, ms)
+    socket.once('close', () => clearTimeout(timer))
+  }
+  const lingerAfterEnd = (): void => linger(LINGER_MS.ended, () => socket.destroy())
+  if (!closed.readableEnded) linger(LINGER_MS.broken, () => reset(socket))
+  else if (socket.writableFinished) lingerAfterEnd()
+  else socket.once('finish', lingerAfterEnd)
 }
 
 function ignore(): void {}
