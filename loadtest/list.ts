@@ -27,6 +27,7 @@ export const BENCHMARKS: readonly (Program & { readonly minutes: number })[] = [
   bench('year', 45, 'the outage of ten kinds of programs by the events of a year (root)'),
   bench('availability', 9, 'outages by cables and commands, beside HAProxy with keepalived'),
   bench('tasks', 4, 'tasks and uploads, beside two Node processes behind nginx'),
+  bench('commands', 3, 'Express as a command, as upstreams, and behind nginx (root)'),
   bench('first-tasks', 1, 'the first tasks on a node that has just restarted'),
   bench('workers', 8, 'durable counters, beside workerd and Express on PostgreSQL'),
   {

@@ -16,6 +16,8 @@ const SECONDS_MAX = 1_800
 export interface Shot {
   readonly case: Case
   readonly port: number
+  /** Only h2load heeds it. */
+  readonly host: string
   /** The file to which a line is appended for each request, with the status between two tabs. */
   readonly log: string
 }
@@ -30,8 +32,8 @@ export class Load {
   readonly #child: ChildProcess
   readonly #exited: Promise<unknown>
 
-  private constructor(of: Case, port: number) {
-    const shot = { case: of, port, log: this.#log }
+  private constructor(of: Case, port: number, host: string) {
+    const shot = { case: of, port, host, log: this.#log }
     writeFileSync(shot.log, '')
     const isOwn = of.closes || of.speaks === 'websocket' || of.speaks === 'echo'
     const command = isOwn ? [process.execPath, CHILD, JSON.stringify(shot)] : h2load(shot)
@@ -40,8 +42,8 @@ export class Load {
   }
 
   /** Resolves with a paused load, after its first request has ended. */
-  static async start(of: Case, port: number): Promise<Load> {
-    const load = new Load(of.isKnown ? await withVersion(of, port) : of, port)
+  static async start(of: Case, port: number, host = '127.0.0.1'): Promise<Load> {
+    const load = new Load(of.isKnown ? await withVersion(of, port) : of, port, host)
     const hasBegun = (): boolean => readFileSync(load.#log).length > 0 || load.#hasEnded
     await until(`the first request of "${of.name}"`, hasBegun)
     load.pause()
@@ -75,7 +77,7 @@ export class Load {
   }
 }
 
-function h2load({ case: of, port, log }: Shot): string[] {
+function h2load({ case: of, port, host, log }: Shot): string[] {
   const body = `${log}.body`
   writeFileSync(body, 'x'.repeat(of.uploadBytes))
   return [
@@ -87,7 +89,7 @@ function h2load({ case: of, port, log }: Shot): string[] {
     ...of.headers.map((line) => `--header=${line}`),
     '--tls13-ciphers=TLS_AES_128_GCM_SHA256',
     `--log-file=${log}`,
-    `${of.listener}://127.0.0.1:${port}${of.path}`,
+    `${of.listener}://${host}:${port}${of.path}`,
   ]
 }
 

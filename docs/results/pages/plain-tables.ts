@@ -85,6 +85,14 @@ const COLUMNS = {
     failed: 'failed',
     slowestMs: 'longest wait, ms',
   },
+  commands: {
+    copies: 'copies',
+    proxy: 'proxy',
+    perSecond: 'requests a second',
+    percent: '% of the upstreams',
+    cpuUs: 'CPU of the proxy for a request, µs',
+    relayUs: 'of the relay, µs',
+  },
   growth: {
     kind: 'workers hold',
     totalMb: 'MiB',
