@@ -12,6 +12,7 @@ import autocannon from 'autocannon'
 import t, { type Test } from 'tap'
 import { whyNoContainers } from './deploy/containers/programs.ts'
 import { whyNoDebian } from './deploy/debian.ts'
+import { whyNoPrograms } from './deploy/programs/needs.ts'
 import { noBrowser } from './helpers/browser.ts'
 import { until } from './helpers/until.ts'
 import type { Area } from './run/inputs.ts'
@@ -59,6 +60,12 @@ const CHECKS: Record<string, Check> = {
     reads: ['manual', 'benchmarks'],
     whyNot: () => noBrowser,
     run: script('test:projects'),
+  },
+  programs: {
+    about: 'five unchanged programs run as commands on three machines, under load',
+    reads: [],
+    whyNot: whyNoPrograms,
+    run: script('test:programs'),
   },
   push: {
     about: 'the production guide on four machines under real systemd',

@@ -19,6 +19,8 @@ import { startPostgres } from '../helpers/postgres.ts'
 import { until } from '../helpers/until.ts'
 import { writeFiles } from '../helpers/write-files.ts'
 import { Debian, prepareImage, whyNoDebian } from './debian.ts'
+import { playCommand } from './programs/packaged.ts'
+import { prepareProgram } from './programs/programs.ts'
 import { pushMigrations } from './push-before.ts'
 
 const lack = whyNoDebian()
@@ -30,6 +32,7 @@ t.setTimeout(0)
 // The network of the test has no way to any registry.
 prepareImage('bookworm')
 installKnex()
+prepareProgram('hapi')
 const built = process.argv[2] ? undefined : mkdtempSync(join(tmpdir(), 'aries-package-'))
 if (built) {
   const main = join(import.meta.dirname, '../../packaging/main.ts')
@@ -279,4 +282,13 @@ await step('a virtual IP', async (t) => {
     await serves('four', VIRTUAL_IP)
     await succeeds(t, 'undrain', front)
   }
+})
+
+await playCommand({
+  project,
+  config: ofGuide('config/aries.yaml'),
+  url: `http://${machines.address(0)}`,
+  third: debians[2]!,
+  run,
+  step,
 })
