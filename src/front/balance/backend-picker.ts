@@ -43,6 +43,7 @@ export abstract class BackendPicker<Bound extends BoundGroup>
   #clients: Set<ServerClient> | undefined
   /** Set while it has an attempt at the copy of a command. */
   #use: CopyUse | undefined
+  copyProgress: CopyClient['copyProgress'] = 'sent'
   /** Set while it waits for a copy. */
   #retry: (() => boolean) | undefined
   #draw: number | undefined

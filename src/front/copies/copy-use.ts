@@ -1,4 +1,5 @@
 /** What one shard sends to one copy. Its node waits for that work before a signal, and judges new code by the results. */
+import { ArraySet } from '../../base/array-set.ts'
 import { cachedNowMs } from '../../net/time.ts'
 import { type CopyWork, LONG_RESPONSE_MS } from '../../wire/copies.ts'
 import { addDuration, addFailedDuration, bucketOf, noTurns, OVERDUE_MS } from '../../wire/trial.ts'
@@ -11,20 +12,20 @@ export interface CopyClient {
   readonly sentMs: number
   /** Whether it is a WebSocket or the event stream of a GET, which never ends by itself. */
   readonly isEndless: boolean
+  /** `CopyUse` sets it. `overdue`: it has been counted as a turn that may never end. */
+  copyProgress: 'sent' | 'overdue' | 'answered'
   /** Ends it in order if it is endless. */
   dismiss(): void
 }
 
-/** `overdue`: it has been counted as a turn that may never end. */
-type Progress = 'sent' | 'overdue' | 'answered'
-
 export class CopyUse {
-  readonly #clients = new Map<CopyClient, Progress>()
+  readonly #clients = new ArraySet<CopyClient>('clients of a copy')
   readonly #dismissedMs = new WeakMap<CopyClient, number>()
   #turns = noTurns()
 
   begin(client: CopyClient): void {
-    this.#clients.set(client, 'sent')
+    client.copyProgress = 'sent'
+    this.#clients.add(client)
   }
 
   /** `status`: 0 if the attempt has failed without a response. */
@@ -34,7 +35,7 @@ export class CopyUse {
     if (status === 0) turns.failed++
     else if (status >= 500) turns.serverErrors++
     if (status === 0 || status >= 500) addFailedDuration(turns, bucket, 1)
-    this.#clients.set(client, 'answered')
+    client.copyProgress = 'answered'
   }
 
   /** A response that had begun has broken off. */
@@ -44,12 +45,12 @@ export class CopyUse {
 
   end(client: CopyClient): void {
     // A client that has given up has waited at least this long.
-    if ((this.#clients.get(client) ?? 'answered') !== 'answered') this.#count(client)
+    if (client.copyProgress !== 'answered') this.#count(client)
     this.#clients.delete(client)
   }
 
   dismissAll(): void {
-    for (const client of Array.from(this.#clients.keys())) {
+    for (const client of Array.from(this.#clients)) {
       if (!client.isEndless || this.#dismissedMs.has(client)) continue
       this.#dismissedMs.set(client, cachedNowMs())
       client.dismiss()
@@ -59,12 +60,12 @@ export class CopyUse {
   take(): CopyWork {
     const nowMs = cachedNowMs()
     const work = { running: 0, long: 0, turns: this.#turns }
-    for (const [client, progress] of this.#clients) {
+    for (const client of this.#clients) {
       const ageMs = nowMs - client.sentMs
-      if (progress === 'sent' && ageMs >= OVERDUE_MS) {
+      if (client.copyProgress === 'sent' && ageMs >= OVERDUE_MS) {
         this.#count(client)
         work.turns.overdue = (work.turns.overdue ?? 0) + 1
-        this.#clients.set(client, 'overdue')
+        client.copyProgress = 'overdue'
       }
       if (nowMs - (this.#dismissedMs.get(client) ?? nowMs) < CLOSE_MS) work.running++
       if (ageMs >= LONG_RESPONSE_MS && !client.isEndless) work.long++
@@ -79,7 +80,7 @@ export class CopyUse {
     const bucket = bucketOf(cachedNowMs() - client.sentMs)
     turns.turns++
     addDuration(turns, bucket, 1)
-    if (this.#clients.get(client) === 'overdue') turns.overdueEnded = (turns.overdueEnded ?? 0) + 1
+    if (client.copyProgress === 'overdue') turns.overdueEnded = (turns.overdueEnded ?? 0) + 1
     return bucket
   }
 }
