@@ -1,6 +1,6 @@
 /** A command goes through pushes, trials, a rollback, a drain and crashes. */
 import { once } from 'node:events'
-import { writeFileSync } from 'node:fs'
+import { rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import t from 'tap'
 import { isAlive } from '../../helpers/exit.ts'
@@ -115,9 +115,17 @@ await t.test('a rollback, a drain and a restart fail no request', async (t) => {
 
 await t.test('requests wait for copies that are killed and start again', async (t) => {
   const before = await shop.settled(2)
+  writeFileSync(join(fleet.root, 'hold'), '')
   for (const { pid } of before) process.kill(-pid, 'SIGKILL')
-  await until('the copies have ended', () => !pidsOf('v2').some(isAlive))
-  t.equal(await get(web, '/'), 'v2')
+  const hasNoCopy = async (): Promise<boolean> =>
+    (await fleet.aries('upstreams')).stdout.includes('no copy is ready')
+  await until('the front knows that the copies have ended', hasNoCopy, PATIENCE_MS)
+  const answer = fetch(url, { method: 'POST' }).then((response) => response.text())
+  const isHeld = async (): Promise<boolean> =>
+    /^aries_front_route_requests_in_flight\{.*\} 1$/m.test(await shop.frontMetrics())
+  await until('the request waits', isHeld, PATIENCE_MS)
+  rmSync(join(fleet.root, 'hold'))
+  t.equal(await answer, 'v2')
   t.match(await shop.settled(2), [{ restarts: 1 }, { restarts: 1 }])
 })
 

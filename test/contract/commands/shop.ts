@@ -7,13 +7,14 @@ import { freePorts } from '../../helpers/ports.ts'
 import { until } from '../../helpers/until.ts'
 import { Fleet, PATIENCE_MS } from '../releases/fleet.ts'
 
-/** `/wait?NAME` answers when the file NAME exists. `before` runs before the server listens. */
+/** `/wait?NAME` answers when the file NAME exists. The server does not listen while the file `hold` exists. `before` runs before the server listens. */
 function serverOf(root: string, version: string, { before = '', status = 200 } = {}): string {
   return `import { createHash } from 'node:crypto'
 import { appendFileSync, existsSync } from 'node:fs'
 import { createServer } from 'node:http'
 const note = (text) => appendFileSync('${root}/events', text + ' ${version} ' + process.pid + '\\n')
 note('start')
+while (existsSync('${root}/hold')) await new Promise((resolve) => setTimeout(resolve, 20))
 ${before}
 const server = createServer((request, response) => {
   const [path, name] = request.url.split('?')
@@ -113,6 +114,10 @@ nodes:
   }> {
     const response = await fetch(`http://127.0.0.1:${this.admins[id]}/api/status`)
     return ((await response.json()) as { id: string }[]).find((each) => each.id === id) as never
+  }
+
+  async frontMetrics(): Promise<string> {
+    return (await fetch(`http://127.0.0.1:${this.#admins['f1']}/metrics`)).text()
   }
 
   async copies(nodes = ['n1', 'n2']): Promise<Copy[]> {
