@@ -19,7 +19,7 @@ import { secondsOption } from './options.ts'
 import { enterOwnNetwork } from './own-network.ts'
 import { cpuBetween, cpuOf, treeOf } from './processes.ts'
 import { formatTable, progress } from './report.ts'
-import { inRounds } from './rounds.ts'
+import { inRounds, type Summary } from './rounds.ts'
 
 const COPIES = 2
 /** The proxies take short turns, so that a slow second of the machine affects all alike. */
@@ -196,9 +196,13 @@ async function run({ rounds, seconds, quick }: Options): Promise<Outcome> {
   try {
     const scope = { teardown, passing: () => true, comment: progress }
     const sides = await startSides(await Site.open(scope, [['f1', 'n1'], ['n2']]), teardown)
-    progress('warming up')
-    await measure(sides, Math.min(seconds, 4))
-    const rows = await inRounds(rounds, () => measure(sides, seconds))
+    const rows: Summary<CommandRow>[] = []
+    // One place after the other: only one of the two fronts encrypts, which changes how V8 compiles its other code.
+    for (const [title, own] of Map.groupBy(sides, ({ copies }) => copies)) {
+      progress(`copies ${title}`)
+      await measure(own, Math.min(seconds, 4))
+      rows.push(...(await inRounds(rounds, () => measure(own, seconds))))
+    }
     const { percent } = rows[0]!
     const isSlow = !quick && percent < PERCENT_MIN
     return {
