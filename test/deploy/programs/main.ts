@@ -75,7 +75,7 @@ async function play(t: Test, name: Name): Promise<void> {
     talkers?.stop()
     await visitors.stop()
   })
-  let mayFail = (_: Failure): boolean => false
+  let mayFail: (failure: Failure) => boolean = () => false
   const step = (what: string, version: Version, act: (t: Test) => Promise<void>) =>
     t.test(what, { timeout: TIMEOUT_MS }, async (t) => {
       const before = visitors.requests

@@ -33,7 +33,7 @@ export const PROGRAMS = {
   hapi: {
     generate: install('@hapi/hapi'),
     files: {
-      'server.js': `const server = require('@hapi/hapi').server({ port: process.env.PORT, host: 'localhost' })
+      'server.js': `const server = require('@hapi/hapi').server({ port: process.env.PORT, host: '127.0.0.1' })
 const { setTimeout: sleep } = require('node:timers/promises')
 server.route({ method: '*', path: '/', handler: () => 'Hello' })
 server.route({ method: 'POST', path: '/slow', handler: () => sleep(4000, 'paid') })

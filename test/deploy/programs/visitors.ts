@@ -60,8 +60,8 @@ export class Visitors {
     this.requests++
     try {
       const signal = AbortSignal.timeout(TIMEOUT_MS)
-      const body = method === 'POST' ? 'an order' : null
-      const response = await fetch(this.#url + path, { method, body, signal })
+      const order = method === 'POST' && { method, body: 'an order' }
+      const response = await fetch(this.#url + path, { ...order, signal })
       const text = await response.text()
       if (response.ok || (method === 'POST' && [404, 405].includes(response.status))) return text
       throw new Error(`${response.status} ${text.slice(0, 200)}`)
