@@ -2,11 +2,10 @@
  * Lets the server of an application listen, so that Node itself keeps its connections, time limits and `close`. Requests
  * still arrive in memory, because only there they keep their turn and the address of their client.
  */
-import { once } from 'node:events'
 import type { Server } from 'node:http'
-import type { AddressInfo } from 'node:net'
 import { setTimeout } from 'node:timers/promises'
 import { ACCEPT, type MemorySocket } from '../../worker/memory-socket.ts'
+import { LoopbackPort } from './loopback-port.ts'
 
 /** The `finish` of a response waits at most this long, because other responses may run for minutes. */
 const FINISH_MS_MAX = 1_000
@@ -30,7 +29,7 @@ export class ListeningServer {
   readonly #deps: ListeningServerDeps
   readonly #server: Server & ServerInternals
   readonly #sockets = new Set<MemorySocket>()
-  #address: Partial<AddressInfo> = {}
+  readonly #port: LoopbackPort
   #accepted = 0
   #isEnding = false
   #isClosed = false
@@ -38,13 +37,18 @@ export class ListeningServer {
   constructor(deps: ListeningServerDeps, server: Server) {
     this.#deps = deps
     this.#server = server as Server & ServerInternals
+    this.#port = new LoopbackPort(
+      {
+        isInMemory: (socket) => this.#sockets.has(socket as MemorySocket),
+        isClosed: () => this.#isClosed,
+      },
+      server,
+    )
   }
 
   async start(): Promise<void> {
     const server = this.#server
-    if (!server.listening) await this.#listen()
-    const address = server.address()
-    if (typeof address === 'object' && address) this.#address = address
+    await this.#port.start()
     Object.assign(server, { [ACCEPT]: (socket: MemorySocket) => this.#accept(socket) })
     this.#watchClose()
   }
@@ -61,23 +65,10 @@ export class ListeningServer {
       setTimeout(FINISH_MS_MAX, undefined, { ref: false }),
     ])
 
-  async #listen(): Promise<void> {
-    const server = this.#server
-    // The port must not keep a process alive that has nothing more to do.
-    await once(server.listen(0, '127.0.0.1').unref(), 'listening')
-    // An application may call `listen` when its database is connected, which Node would now refuse.
-    server.listen = (...args: unknown[]) => {
-      const callback = args.at(-1)
-      if (typeof callback === 'function') server.once('listening', callback as () => void)
-      process.nextTick(() => server.emit('listening'))
-      return server
-    }
-  }
-
   /** Does what Node does for a connection that it accepts. */
   #accept(socket: MemorySocket): void {
     const server = this.#server
-    socket.local = this.#address
+    socket.local = this.#port.address
     // Libraries tell connections apart by this port, which fronts do not pass on.
     socket.clientPort = FIRST_CLIENT_PORT + (this.#accepted++ % CLIENT_PORTS)
     if (server._connections >= (server.maxConnections ?? Number.POSITIVE_INFINITY)) {
@@ -107,8 +98,11 @@ export class ListeningServer {
     const server = this.#server
     const emitCloseIfDrained = server._emitCloseIfDrained.bind(server)
     let isWaiting = false
-    server._emitCloseIfDrained = () => {
-      if (server.listening) return
+    const isOpen = (): boolean => server.listening || this.#port.isBinding
+    // A `listen` may follow at once, as in Node's example for EADDRINUSE.
+    server._emitCloseIfDrained = () => void (isOpen() || process.nextTick(check))
+    const check = (): void => {
+      if (isOpen()) return
       if (!this.#isClosed) void this.#onClose()
       if (isWaiting || server._connections > 0) return
       isWaiting = true

@@ -47,8 +47,13 @@ export const server = createServer(async (request, response) => {
       itself: await (await fetch('http://127.0.0.1:' + port)).text() === String(process.pid),
     }))
   }
+  if (query.has('address')) return response.end(String(server.address().port))
+  if (query.has('retries')) {
+    await new Promise((resolve) => server.once('error', resolve).close().listen(Number(query.get('retries')), '127.0.0.1'))
+    await new Promise((resolve) => server.once('listening', resolve))
+  }
   if (query.has('cuts')) return server.closeAllConnections()
-  if (query.has('listens')) await new Promise((resolve) => server.listen(0, resolve))
+  if (query.has('listens')) await new Promise((resolve) => server.listen(Number(query.get('listens')), '127.0.0.1', resolve))
   if (query.has('port')) createServer().listen(Number(query.get('port')), '127.0.0.1')
   if (query.has('closes')) server.close(() => wait('saving').then(() => say('saved')))
   if (query.has('spawns'))
@@ -66,6 +71,7 @@ export const server = createServer(async (request, response) => {
   response.end(query.has('big') ? 'x'.repeat(${BIG_BYTES}) : String(process.pid))
 })
 server.on('connection', (socket) => sockets.add(socket.on('close', () => sockets.delete(socket))))
+server.on('listening', () => note('listening ' + process.pid + ' ok'))
 const boundClose = server.close.bind(server)
 process.on('exit', () => say('exits'))
 ${first}
@@ -127,6 +133,8 @@ const fileOf = (name: string): string => join(app.folder, name)
 const urlOf = (name: string, query = ''): string => `${cluster.url}/${name}/all?${query}`
 const ask = async (name: string, query?: string): Promise<string> =>
   (await fetch(urlOf(name, query), { method: 'POST' })).text()
+const textAt = async (port: number | string): Promise<string> =>
+  (await fetch(`http://127.0.0.1:${port}`, { headers: { connection: 'close' } })).text()
 const pidOf = (name: string): Promise<string> =>
   eventually(`${name} serves`, async () => /^\d+$/.exec(await ask(name))?.[0])
 
@@ -171,7 +179,20 @@ t.test('the server listens, and knows its connections', async (t) => {
   const download = await begin(urlOf('site', 'streams&gate=never'))
   await ask('site', 'cuts')
   t.equal(await download.ended, 'cut', '`closeAllConnections` closes them')
-  t.equal(await ask('site', 'listens'), pid, 'the application may still call `listen`')
+  t.equal(await ask('site'), pid)
+})
+
+t.test('other programs reach only a port for which the application has asked', async (t) => {
+  const pid = await pidOf('site')
+  await t.rejects(textAt(await ask('site', 'address')))
+  const port = await freePort()
+  t.equal(await ask('site', `listens=${port}`), pid)
+  t.equal(await textAt(port), pid)
+  t.equal(app.notes(`listening ${pid} `).length, 1, 'the jobs of a listener start once')
+
+  t.equal(await ask('site', `retries=${new URL(cluster.url).port}`), pid)
+  t.equal(await ask('site'), pid, '`close` before another `listen` restarts nothing')
+  await t.rejects(textAt(await ask('site', 'address')))
 })
 
 t.test('each usual shutdown lets a running response finish', async (t) => {
