@@ -51,6 +51,7 @@ export class ListeningServer {
     await this.#port.start()
     Object.assign(server, { [ACCEPT]: (socket: MemorySocket) => this.#accept(socket) })
     this.#watchClose()
+    this.#keepUnsentResponses()
   }
 
   /** The application may exit as soon as it takes its responses for sent. */
@@ -91,6 +92,18 @@ export class ListeningServer {
     if (this.#isEnding) socket.untilSent = this.#untilSent
     this.#sockets.add(socket.on('close', () => this.#sockets.delete(socket)))
     server.emit('connection', socket)
+  }
+
+  /** After `response.end`, Node takes a connection for idle, and `close` would drop what a slow client has not read yet. */
+  #keepUnsentResponses(): void {
+    const server = this.#server
+    const closeIdleConnections = server.closeIdleConnections.bind(server)
+    server.closeIdleConnections = () => {
+      const unsent = [...this.#sockets].filter((socket) => socket.writableLength > 0)
+      for (const socket of unsent) socket.destroy = () => socket
+      closeIdleConnections()
+      for (const socket of unsent) Reflect.deleteProperty(socket, 'destroy')
+    }
   }
 
   /** Node calls this method in `close`, however the application has kept that function, and at the end of each connection. */

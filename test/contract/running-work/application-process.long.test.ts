@@ -10,6 +10,7 @@ import { begin, command } from './answers.ts'
 
 const FASTIFY = import.meta.resolve('fastify')
 const BIG_BYTES = 3_000_000
+const EXPORT_ROWS = 20
 
 /** The usual ways to stop a server. Each has to let its running requests finish. */
 const SHUTDOWNS = {
@@ -65,6 +66,14 @@ export const server = createServer(async (request, response) => {
   if (query.has('shutdown')) {
     responses.add(response)
     process.once('SIGTERM', () => { say('SIGTERM'); shutdowns[query.get('shutdown')]() })
+  }
+  if (query.has('exports')) {
+    for (let rows = 0; rows < ${EXPORT_ROWS}; rows++) {
+      response.write('x'.repeat(${BIG_BYTES}))
+      await new Promise(setImmediate)
+    }
+    response.end()
+    return say('exported')
   }
   if (query.has('streams')) response.write('first,')
   if (query.has('gate')) await wait(query.get('gate'))
@@ -207,6 +216,15 @@ t.test('each usual shutdown lets a running response finish', async (t) => {
     await app.noted(`${old} exits`)
     t.same(app.notes(`${old} done`), [`${old} done well`], name)
   }
+})
+
+t.test('so does a response that has ended, but waits for a slow client', async (t) => {
+  const old = await pidOf('site')
+  const response = await fetch(urlOf('site', 'exports&shutdown=bound'))
+  await app.noted(`${old} exported`)
+  await app.worker('site', 'all').move()
+  await app.noted(`${old} SIGTERM`)
+  t.equal((await response.bytes()).length, EXPORT_ROWS * BIG_BYTES)
 })
 
 t.test('so does the `close` of Fastify', async (t) => {
