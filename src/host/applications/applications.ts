@@ -19,6 +19,8 @@ import { OwnApplication } from './own-application.ts'
 const POLL_MS = 20
 /** After a failed load, the process tells the reason to whoever waits for that load. */
 const REPORT_MS = 1_000
+/** Of `requestTimeoutMs`. Whoever waits for a stuck load learns its error before that time is over. */
+const STUCK_SHARE = 0.9
 /** An application that does not confirm the close of a WebSocket must not delay its signal for long. */
 const CLOSE_MS = 1_000
 /** The node of the old copy kills it shortly after `stopTimeoutMs`. If the connection outlasts that, the node is gone. */
@@ -119,7 +121,7 @@ export class Applications {
     if (name !== this.#ownClass) return load()
     if (this.#failure) throw this.#failure.error
     try {
-      return await this.#adopt().load(load)
+      return await this.#adopt().load(load, STUCK_SHARE * this.#configOf(name).requestTimeoutMs)
     } catch (error) {
       void this.#fail(error)
       throw error
@@ -131,7 +133,6 @@ export class Applications {
       {
         untilResponsesEnd: () => this.untilResponsesEnd(),
         onClose: () => void this.#onServerClosed(),
-        onFailed: (error) => void this.#fail(error),
       },
       this.#applications.get(this.#ownClass!)!,
     )

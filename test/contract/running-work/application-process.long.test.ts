@@ -55,7 +55,7 @@ export const server = createServer(async (request, response) => {
   }
   if (query.has('cuts')) return server.closeAllConnections()
   if (query.has('listens')) await new Promise((resolve) => server.listen(Number(query.get('listens')), '127.0.0.1', resolve))
-  if (query.has('port')) createServer().listen(Number(query.get('port')), '127.0.0.1')
+  if (query.has('port')) createServer((_, response) => response.end('old')).listen(Number(query.get('port')), '127.0.0.1')
   if (query.has('closes')) server.close(() => wait('saving').then(() => say('saved')))
   if (query.has('spawns'))
     for (const detached of [false, true]) say('child ' + spawn('sleep', ['280'], { stdio: 'ignore', detached }).pid)
@@ -92,6 +92,8 @@ const SERVERS = {
   site: '',
   late: needsDatabase('late'),
   early: needsDatabase('early'),
+  noisy: `Promise.reject(new Error('no telemetry')); await new Promise((resolve) => setTimeout(resolve, 50))`,
+  stuck: `note('stuck loads'); await new Promise(() => setTimeout(() => { throw new Error('no database') }))`,
   editor: `if (has('broken-' + process.env.MEMBER)) throw new Error('no database')`,
 }
 const loaderOf = (name: string): string => `import { workerFromNode } from 'aries'
@@ -107,6 +109,8 @@ const app = await ScriptedCluster.start(t, {
     ledger: Scripted,
     site: loaderOf('site'),
     late: loaderOf('late'),
+    noisy: loaderOf('noisy'),
+    stuck: loaderOf('stuck'),
     editor: loaderOf('editor'),
     early: `import { workerFromNode } from 'aries'
       import { server } from './early-server.mjs'
@@ -132,6 +136,8 @@ const app = await ScriptedCluster.start(t, {
       site: own,
       late: own,
       early: own,
+      noisy: own,
+      stuck: { ...own, requestTimeoutMs: 1_000 },
       fastify: own,
       editor: { ...own, lifecycle: 'stop-first' },
     },
@@ -265,28 +271,31 @@ t.test(
   },
 )
 
-t.test('a further port that is in use ends the process', async (t) => {
+t.test('a further port answers again when the old copy has given it up', async (t) => {
   const port = await freePort()
-  const { node } = await app.worker('site', 'all').info()
-  const deploy = (first: string) => {
+  const deploy = async (first: string): Promise<void> => {
     writeFileSync(fileOf('site-server.mjs'), serverOf(first))
-    return command(cluster, 'deploy', '--node', node).ended
+    t.match(await command(cluster, 'deploy').ended, { code: 0 })
   }
-  const pid = await ask('site', `port=${port}`)
-  const refused = await deploy(`createServer().listen(${port}, '127.0.0.1')`)
-  t.match(refused, { code: 1, stdout: /EADDRINUSE.*`lifecycle: stop-first`/ })
+  await ask('site', `port=${port}`)
+  const download = await begin(urlOf('site', 'streams&gate=port'))
+  await deploy(`createServer((_, response) => response.end('new')).listen(${port}, '127.0.0.1')`)
+  const pid = await pidOf('site')
+  app.open('port')
+  await download.ended
+  await until('the new copy has the port', async () => (await textAt(port).catch(String)) === 'new')
   t.equal(await ask('site'), pid)
-  t.match(
-    await deploy(`server.listen(${port}, '127.0.0.1')`),
-    { code: 0 },
-    'its own server needs none',
-  )
-  writeFileSync(fileOf('site-server.mjs'), serverOf())
-  t.match(await command(cluster, 'deploy').ended, { code: 0 })
+  await deploy(`server.listen(${port}, '127.0.0.1')`)
+  await pidOf('site')
+  await deploy('')
+})
 
-  const last = await pidOf('site')
-  await ask('site', `port=${new URL(cluster.url).port}`)
-  await app.noted(`${last} exits`)
+t.test('an unhandled error fails only a load that does not end', async (t) => {
+  t.match(await ask('noisy'), /^\d+$/)
+  await until('a new process tries again', async () => {
+    await ask('stuck')
+    return app.notes('stuck loads').length > 1
+  })
 })
 
 t.test('its children end with an application', async () => {
