@@ -36,10 +36,11 @@ export class Applications {
 
   /**
    * After a failed load, the other nodes try first. An owner gives the worker away. Another node declines it once, so that
-   * the search reaches a node that has not failed, but never ends without a node.
+   * the search reaches a node that has not failed, but never ends without a node. With `stay`, the owner keeps the worker.
    */
   refusal(id: WorkerId, isOwned: boolean): string | undefined {
-    const { hosts, placer } = this.#deps
+    const { hosts, placer, classes } = this.#deps
+    if (isOwned && classes().get(id.class)?.stay) return undefined
     const failure = hosts.failedLoadOf(id.class)
     if (!failure || (!isOwned && this.#declined.has(failure))) return undefined
     if (!placer.isTakenElsewhere(id)) return undefined

@@ -94,6 +94,7 @@ const SERVERS = {
   early: needsDatabase('early'),
   noisy: `Promise.reject(new Error('no telemetry')); await new Promise((resolve) => setTimeout(resolve, 50))`,
   stuck: `note('stuck loads'); await new Promise(() => setTimeout(() => { throw new Error('no database') }))`,
+  settled: `note('settled is on ' + process.env.MEMBER); ${needsDatabase('settled')}`,
   editor: `if (has('broken-' + process.env.MEMBER)) throw new Error('no database')`,
 }
 const loaderOf = (name: string): string => `import { workerFromNode } from 'aries'
@@ -111,6 +112,7 @@ const app = await ScriptedCluster.start(t, {
     late: loaderOf('late'),
     noisy: loaderOf('noisy'),
     stuck: loaderOf('stuck'),
+    settled: loaderOf('settled'),
     editor: loaderOf('editor'),
     early: `import { workerFromNode } from 'aries'
       import { server } from './early-server.mjs'
@@ -136,6 +138,7 @@ const app = await ScriptedCluster.start(t, {
       site: own,
       late: own,
       early: own,
+      settled: { ...own, stay: true },
       noisy: own,
       stuck: { ...own, requestTimeoutMs: 1_000 },
       fastify: own,
@@ -305,6 +308,20 @@ t.test('its children end with an application', async () => {
   const [pid, afterKill] = await spawnChildren()
   process.kill(Number(pid), 'SIGKILL')
   await afterKill()
+})
+
+t.test('with `stay`, a failed load moves no application away from its files', async (t) => {
+  writeFileSync(fileOf('settled.up'), '')
+  const old = await pidOf('settled')
+  rmSync(fileOf('settled.up'))
+  process.kill(Number(old), 'SIGKILL')
+  await until('the load has failed twice', async () => {
+    await ask('settled')
+    return app.notes('settled loads').length > 2
+  })
+  writeFileSync(fileOf('settled.up'), '')
+  await pidOf('settled')
+  t.equal(new Set(app.notes('settled is on')).size, 1)
 })
 
 t.test('with `stop-first`, an application returns to a node on which it loads', async (t) => {
