@@ -25,7 +25,8 @@ export class LoopbackPort {
   readonly #clients = new Set<Socket>()
   /** Undefined: the server has the port that its application has asked for. */
   #port: number | undefined
-  #isWanted = false
+  /** The last `listen` was that of Aries. */
+  #isSubstitute = false
   /** The listeners for `listening` that have run for this port. */
   #told: Listener[] = []
 
@@ -43,9 +44,15 @@ export class LoopbackPort {
     })
     server.prependListener('listening', this.#onListening)
     server.on(errorMonitor, () => {
-      if (this.isBinding && !this.#isWanted) this.#open()
+      if (this.isBinding && !this.#isSubstitute) this.#open()
     })
     server.listen = (...args: unknown[]) => this.#listenAsAsked(args)
+    const close = server.close.bind(server)
+    server.close = (callback) => {
+      // Node gives up a `listen` that has no result yet.
+      this.isBinding = false
+      return close(callback)
+    }
     if (server.listening) return this.#onListening()
     this.#open()
     await once(server, 'listening')
@@ -53,7 +60,7 @@ export class LoopbackPort {
 
   #open(): void {
     this.isBinding = true
-    this.#isWanted = true
+    this.#isSubstitute = true
     // The port must not keep a process alive that has nothing more to do.
     this.#listen(0, '127.0.0.1').unref()
   }
@@ -63,10 +70,10 @@ export class LoopbackPort {
     this.isBinding = false
     const address = server.address()
     if (typeof address === 'object' && address) this.address = address
-    if (!this.#isWanted) return
+    if (!this.#isSubstitute) return
     this.#port = this.address.port
     const needed: unknown[] = [this.#onListening, ...createServer().listeners('listening')]
-    this.#told = (server.listeners('listening') as Listener[]).filter(
+    this.#told = (server.rawListeners('listening') as Listener[]).filter(
       (each) => !needed.includes(each),
     )
   }
@@ -75,9 +82,9 @@ export class LoopbackPort {
   #listenAsAsked(args: unknown[]): Server {
     const server = this.#server
     if (this.#deps.isClosed()) return server
-    if (server.listening && !this.#isWanted) return this.#listen(...args)
+    if (server.listening && !this.#isSubstitute) return this.#listen(...args)
     this.isBinding = true
-    this.#isWanted = false
+    this.#isSubstitute = false
     this.#port = undefined
     // They may start jobs, which must not run twice.
     for (const listener of this.#told.splice(0)) server.off('listening', listener)
