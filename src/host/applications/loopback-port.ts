@@ -1,6 +1,6 @@
 /** Gives a server a port of 127.0.0.1 while it has none of its own. Other processes must not get past the checks of a route there. */
 import { subscribe } from 'node:diagnostics_channel'
-import { errorMonitor, once } from 'node:events'
+import { type EventEmitter, errorMonitor, once } from 'node:events'
 import type { Server } from 'node:http'
 import { type AddressInfo, Server as NetServer, type Socket } from 'node:net'
 import { createServer } from '../../base/node-http.ts'
@@ -43,7 +43,8 @@ export class LoopbackPort {
       if (this.#isForeign(socket)) socket.destroy()
     })
     server.prependListener('listening', this.#onListening)
-    server.on(errorMonitor, () => {
+    const events: EventEmitter = server
+    events.on(errorMonitor, () => {
       if (this.isBinding && !this.#isSubstitute) this.#open()
     })
     server.listen = (...args: unknown[]) => this.#listenAsAsked(args)
@@ -109,6 +110,6 @@ export class LoopbackPort {
     if (socket.localPort !== this.#port) return false
     const isPeer = ({ localAddress, localPort }: Socket): boolean =>
       localPort === socket.remotePort && localAddress === socket.remoteAddress
-    return !this.#clients.values().some(isPeer)
+    return ![...this.#clients].some(isPeer)
   }
 }

@@ -49,10 +49,8 @@ export const server = createServer(async (request, response) => {
     }))
   }
   if (query.has('address')) return response.end(String(server.address().port))
-  if (query.has('retries')) {
-    await new Promise((resolve) => server.once('error', resolve).close().listen(Number(query.get('retries')), '127.0.0.1'))
-    await new Promise((resolve) => server.once('listening', resolve))
-  }
+  if (query.has('retries')) await new Promise((resolve) =>
+    server.once('error', () => {}).close().listen(Number(query.get('retries')), '127.0.0.1', resolve))
   if (query.has('cuts')) return server.closeAllConnections()
   if (query.has('listens')) await new Promise((resolve) => server.listen(Number(query.get('listens')), '127.0.0.1', resolve))
   if (query.has('port')) createServer((_, response) => response.end('old')).listen(Number(query.get('port')), '127.0.0.1')
