@@ -117,7 +117,7 @@ nodes:
   }
 
   async frontMetrics(): Promise<string> {
-    return (await fetch(`http://127.0.0.1:${this.#admins['f1']}/metrics`)).text()
+    return (await fetch(`http://127.0.0.1:${this.admins['f1']}/metrics`)).text()
   }
 
   async copies(nodes = ['n1', 'n2']): Promise<Copy[]> {
