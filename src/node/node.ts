@@ -8,7 +8,7 @@ import { storeAtStart } from '../config/store.ts'
 import { bindOf } from '../config/text/places.ts'
 import type { NodeCode } from '../member/release-follower.ts'
 import { wasReleasedBy } from '../store/released.ts'
-import { delayOf } from '../wire/copies.ts'
+import { delayOf, withoutOutput } from '../wire/copies.ts'
 import type { Peers } from '../wire/peers.ts'
 import type { DrainReport, NodeStatusInfo } from '../wire/rpc.ts'
 import {
@@ -259,7 +259,7 @@ export class Node {
   /** Whether the node is ready, and notes for the operator. */
   status(): NodeStatusInfo {
     const { lease, writeTest, children, jobs, watch, deploy, admission, copies } = this.#parts
-    const codeWarnings = [...deploy.warnings, ...commandFailures(copies)]
+    const codeWarnings = [...deploy.warnings, ...commandFailures(copies).map(withoutOutput)]
     const waitsFor = this.#init.waitsFor()
     const minority = admission.minorityNote()
     const otherStore = waitsFor === undefined ? this.#deps.storeCheck?.note : undefined
@@ -320,7 +320,8 @@ export class Node {
 
   /** Why the code of this node has not loaded. Empty: it has. */
   async checkCode(): Promise<string[]> {
-    return [...(await this.#parts.children.checkCode()), ...commandFailures(this.#parts.copies)]
+    const { children, copies } = this.#parts
+    return [...(await children.checkCode()), ...commandFailures(copies).map(withoutOutput)]
   }
 
   /** The pushed releases that its processes run. */

@@ -89,6 +89,19 @@ export function delayOf(copies: readonly CopyInfo[] = []): string | undefined {
   return late && `a new copy of the command ${late.command}, which ${late.delay}`
 }
 
+const OUTPUT_HEADING = '\nits last output:\n'
+
+/** Only those who may read `aries logs` may get the result. */
+export function withOutput(failure: string, output: string): string {
+  return output === '' ? failure : failure + OUTPUT_HEADING + output.replace(/^/gm, '  ')
+}
+
+/** For the status and `/readyz`, which need no key. */
+export function withoutOutput(failure: string): string {
+  const at = failure.indexOf(OUTPUT_HEADING)
+  return at === -1 ? failure : `${failure.slice(0, at)}; \`aries logs\` has its output`
+}
+
 /** The same for processes that share their loopback addresses. Empty outside Linux. */
 export function ownNetwork(): string {
   try {

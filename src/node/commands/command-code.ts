@@ -3,6 +3,7 @@ import { dirname, join } from 'node:path'
 import { commandUrl, devNodeOf } from '../../config/command-line.ts'
 import type { CommandConfig } from '../../config/schema/command.ts'
 import type { Config } from '../../config/schema.ts'
+import { withOutput } from '../../wire/copies.ts'
 import { addTurns, noTurns, type Tally, type TurnTotals } from '../../wire/trial.ts'
 import { commandEnvironment } from './environment.ts'
 import type { CopyEnd } from './relay/relay-ipc.ts'
@@ -109,7 +110,6 @@ export class CommandCode {
   }
 
   #describe({ how, output }: CopyEnd): string {
-    const shown = output === '' ? '' : `\nits last output:\n${output.replace(/^/gm, '  ')}`
-    return `a copy of the command ${this.name} ${how}${shown}`
+    return withOutput(`a copy of the command ${this.name} ${how}`, output)
   }
 }

@@ -9,6 +9,7 @@ import type { Logger } from '../../base/log.ts'
 import { realWorld, sample } from '../../base/world.ts'
 import type { Config } from '../../config/schema.ts'
 import type { Migrations, ServingMember } from '../../member/release-follower.ts'
+import { withoutOutput } from '../../wire/copies.ts'
 import {
   type Choice,
   type Ledger,
@@ -142,7 +143,7 @@ export class Follower {
 
   get note(): string | undefined {
     if (this.#trouble)
-      return `this member does not serve the accepted release: ${this.#trouble.why}`
+      return `this member does not serve the accepted release: ${withoutOutput(this.#trouble.why)}`
     if (this.copy.unsaved)
       return `this member cannot record which release it serves, and asks its peers after a restart: ${this.copy.unsaved}`
     return (

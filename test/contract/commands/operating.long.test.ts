@@ -59,6 +59,11 @@ await t.test('the first push fails with the last output if a copy does not start
     )
   }
   t.match((await fleet.aries('ps')).stdout, /^web +n1 .*the last copy ended with code 1$/m)
+  for (const path of ['/api/status', '/readyz?code']) {
+    const text = await (await fetch(`http://127.0.0.1:${shop.admins['n1']}${path}`)).text()
+    t.match(text, 'ended with code 1; `aries logs` has its output')
+    t.notMatch(text, 'no such table', `${path} needs no key, so it has no output`)
+  }
 })
 
 await t.test('a push refuses a missing program on the nodes that run it', async (t) => {
