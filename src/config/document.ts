@@ -102,8 +102,9 @@ export class ConfigDocument {
     const before = problems.count
     document.#checkSyntax()
     document.fingerprint = fingerprintOf(writtenSettings(document.#doc))
-    if (problems.count === before) document.#interpolate(env)
+    // What a variable means depends on the setting in which its alias stands.
     if (problems.count === before) document.#inlineAliases()
+    if (problems.count === before) document.#interpolate(env)
     return problems.count === before ? document : undefined
   }
 
@@ -251,10 +252,7 @@ export class ConfigDocument {
   }
 
   #inlineAliases(): void {
-    const mistake = inlineAliases(this.#doc, (from, to) => {
-      const text = this.#interpolated.get(from)
-      if (text !== undefined) this.#interpolated.set(to, text)
-    })
+    const mistake = inlineAliases(this.#doc)
     if (mistake) this.#addAt(mistake.offset, mistake.words)
   }
 

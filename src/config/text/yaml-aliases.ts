@@ -30,16 +30,10 @@ class AliasError extends Error {
   }
 }
 
-/**
- * Replaces aliases by copies and merge keys by what they name, and removes extension keys. `copied`
- * is called for each copy of a scalar. Returns the first mistake.
- */
-export function inlineAliases(
-  doc: Document.Parsed,
-  copied: (from: Scalar, to: Scalar) => void,
-): Mistake | undefined {
+/** Replaces aliases by copies and merge keys by what they name, and removes extension keys. Returns the first mistake. */
+export function inlineAliases(doc: Document.Parsed): Mistake | undefined {
   try {
-    const contents = new Inliner(copied).inline(doc.contents) as typeof doc.contents
+    const contents = new Inliner().inline(doc.contents) as typeof doc.contents
     if (isMap(contents)) {
       contents.items = contents.items.filter(({ key }) => !nameOf(key)?.startsWith('x-'))
     }
@@ -52,15 +46,10 @@ export function inlineAliases(
 }
 
 class Inliner {
-  readonly #copied: (from: Scalar, to: Scalar) => void
   readonly #anchors = new Map<string, Node>()
   /** The ancestors of the current node, to detect aliases that contain themselves. */
   readonly #open = new Set<Node>()
   #copies = 0
-
-  constructor(copied: (from: Scalar, to: Scalar) => void) {
-    this.#copied = copied
-  }
 
   inline(node: unknown): unknown {
     if (isAlias(node)) {
@@ -107,7 +96,7 @@ class Inliner {
       copy.value = this.#copy(node.value)
     } else if (isMap(node) || isSeq(node)) {
       copy.items = (node.items as unknown[]).map((item) => this.#copy(item))
-    } else if (isScalar(node)) this.#copied(node, copy)
+    }
     return copy
   }
 }

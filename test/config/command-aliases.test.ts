@@ -1,0 +1,30 @@
+/** A value that comes through a YAML alias means what it would mean if it were written there. */
+import t from 'tap'
+import { loadConfig } from '../../src/config/load.ts'
+import { configFolder } from '../helpers/config-folder.ts'
+
+Object.assign(process.env, { SHOP_KEY: 'k'.repeat(40), SHOP_PASSWORD: 'a-password' })
+
+async function load(settings: string): ReturnType<typeof loadConfig> {
+  const config = `listeners: [{ http: 127.0.0.1:18080 }]\n${settings}`
+  return loadConfig(configFolder(t.testdir(), { config }).config)
+}
+
+await t.test('a shared command gets the port of its copy', async (t) => {
+  const { commands } = await load(`x-app: &app
+  command: serve --port \${PORT:-3000}
+  env: { LISTEN: '127.0.0.1:\${PORT:-3000}' }
+routes: [{ path: /*, <<: *app }]`)
+  const { command, env } = commands!.get('web')!
+  t.equal(command, `serve --port \${PORT:-3000}`)
+  t.same(env, { LISTEN: `127.0.0.1:\${PORT}` })
+})
+
+await t.test('the variables of a shared key and store are secret', async (t) => {
+  const { secretVariables } = await load(`x-key: &key \${SHOP_KEY}
+x-store: &store postgres://shop:\${SHOP_PASSWORD}@127.0.0.1/shop
+key: *key
+store: *store
+routes: [{ path: /*, command: serve }]`)
+  t.same(secretVariables, ['SHOP_KEY', 'SHOP_PASSWORD'])
+})
