@@ -17,6 +17,8 @@ export interface ListedCopy {
   /** A loopback address of the node's machine. */
   readonly host: string
   readonly port: number
+  /** That of its own code. During a deploy, the routes of a front may name another. */
+  readonly protocol: 'http' | 'h2c'
   /** Its share of new clients, beside the other copies. 0: only if no other copy can serve. */
   readonly weight: number
   /** It has the code on trial. */

@@ -162,7 +162,8 @@ export function serversOf(
   for (const address of addresses) {
     if (address.isCommand) {
       for (const one of copies.servers.get(address.url) ?? []) {
-        const server = { ...address, ...one }
+        const scheme = address.scheme === 'tcp' ? address.scheme : one.copy.protocol
+        const server = { ...address, ...one, scheme }
         servers.set(serverId(server), server)
       }
       continue

@@ -354,6 +354,7 @@ export class Copies {
       seat: `${this.#init.node}/${generation}/${index}`,
       host,
       port,
+      protocol: code.config.protocol,
       weight: isShunned ? 0 : code === fresh ? share : 1 - share,
       isNew: Boolean(isCompared) && code === fresh,
       isClosing: closedMs !== undefined,

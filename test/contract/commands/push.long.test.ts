@@ -113,6 +113,23 @@ await t.test('a rollback, a drain and a restart fail no request', async (t) => {
   t.same(await stop(), ['v2', 'v3'])
 })
 
+await t.test('a push changes the protocol of a command, and a rollback too', async (t) => {
+  const stop = shop.post()
+  shop.configure({
+    routes: [{ path: '/*', backend: 'pid' }],
+    backends: { pid: { command: 'node rpc.cjs', protocol: 'h2c' } },
+  })
+  fleet.write({
+    'rpc.cjs': `require('node:http2')
+      .createServer((request, response) => request.resume().on('end', () => response.end('h2c')))
+      .listen(process.env.PORT)`,
+  })
+  await fleet.push()
+  t.equal(await get(web, '/'), 'h2c')
+  t.equal((await fleet.aries('rollback')).code, 0)
+  t.same(await stop(), ['h2c', 'v2'])
+})
+
 await t.test('requests wait for copies that are killed and start again', async (t) => {
   const before = await shop.settled(2)
   writeFileSync(join(fleet.root, 'hold'), '')
