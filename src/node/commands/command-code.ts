@@ -77,13 +77,15 @@ export class CommandCode {
     return this.#tallyOf(sum)
   }
 
-  start(seat: Seat): void {
+  /** `current`: the configuration that the node has now, which may name further secrets. */
+  start(seat: Seat, current: Pick<Config, 'secretVariables'>): void {
     const { config } = this
     const { release, jobs } = this.#release
+    const secretVariables = [this.#release, current].flatMap((each) => each.secretVariables ?? [])
     const file = join(dirname(jobs.output), 'commands', `${this.#node}-${this.name}-${seat.index}`)
     seat.start({
       config,
-      env: commandEnvironment(this.#release, config),
+      env: commandEnvironment({ ...this.#release, secretVariables }, config),
       isPushed: release !== undefined,
       groupFile: config.lifecycle === 'stop-first' ? file : undefined,
     })

@@ -13,6 +13,8 @@ export class CommandRollout {
   readonly #isWanted: () => boolean
   #old: readonly CommandCode[] = []
   #fresh: readonly CommandCode[] = []
+  /** The old code whose copies have had to make way. */
+  #stopped: readonly CommandCode[] = []
 
   constructor(copies: Copies, generation: number, isWanted: () => boolean) {
     this.#copies = copies
@@ -71,6 +73,7 @@ export class CommandRollout {
   /** Replaces the copies of the commands with `stop-first`. `isUrgent`: the old copies stop serving at once. */
   async switchOver(isUrgent: () => boolean): Promise<void> {
     for (const code of this.#earlier) code.isUrgent = isUrgent
+    this.#stopped = this.#old.filter(({ name }) => this.#copies.stopsFirst(name))
     this.#next.isSwitched = true
     await this.#untilReady()
   }
@@ -105,10 +108,7 @@ export class CommandRollout {
     const copies = this.#copies
     const isComing = (code: CommandCode): boolean =>
       copies.isWanted(code) && code.seats.some(({ isReady, failure }) => !isReady && !failure)
-    if (this.#next.isSwitched)
-      await copies.until(
-        () => !this.#old.some((old) => copies.stopsFirst(old.name) && isComing(old)),
-      )
+    await copies.until(() => !this.#stopped.some(isComing))
     await copies.untilKnown()
   }
 

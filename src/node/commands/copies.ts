@@ -269,7 +269,7 @@ export class Copies {
       const { copy } = seat
       if (!isWanted) this.#close(code, seat)
       else if (copy) copy.unwantedMs = copy.closedMs = copy.countedFrom = undefined
-      else if (seat.isDue && !this.#hasPredecessor(code)) code.start(seat)
+      else if (seat.isDue && !this.#hasPredecessor(code)) code.start(seat, this.#init.config())
     }
     const isInUse = [this.accepted, this.next].some((set) => set?.codes.get(code.name) === code)
     if (!isInUse && !code.hasCopies) this.#all.delete(code)
@@ -298,10 +298,11 @@ export class Copies {
       others.filter((each) => each.generation > code.generation).length > GENERATIONS_MAX
     const isCounted = copy.countedFrom !== undefined && this.#fronts.haveSeen(copy.countedFrom)
     const deadlineMs = this.#deps.finishTime.deadlineOf(copy.unwantedMs) ?? this.#deadlineMs
+    const endMs = this.#endOf(copy.unwantedMs)
     const step = closingStep({
       nowMs,
       closedMs: copy.closedMs,
-      endMs: isTooOld ? copy.unwantedMs + GRACE_MS : this.#endOf(copy.unwantedMs),
+      endMs: isTooOld ? Math.min(endMs, copy.unwantedMs + GRACE_MS) : endMs,
       isDeadline: Number.isFinite(deadlineMs),
       isIrreplaceable: isAccepted ? isAwaited || isLast : isAwaited && isUrgent,
       isUrgent,

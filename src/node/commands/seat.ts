@@ -131,7 +131,10 @@ export class Seat {
     if (!wasReady) {
       this.failure = end
       this.#patience = Math.min(PATIENCE_MAX, 2 * this.#patience)
-    } else if (!end.wasKilled) this.#onCrash(end)
+    }
+    // One kill may be an accident. Further kills come from the code, as when it uses up the memory.
+    const isAccident = end.wasKilled && this.#restarts === 1
+    if (this.hasBeenReady && !isAccident) this.#onCrash(end)
     this.#deps.log.error({ copy: copy.pid, delayMs }, `a copy of the command ${end.how}`)
   }
 }
