@@ -81,7 +81,7 @@ export class Backends {
   ofCommand(route: Extract<WrittenRoute, { command: unknown }>, path: KeyPath): Backend {
     const { command, env, capacity } = route
     const written = { ...settingsOf(route), command, env, capacity }
-    const backend = this.#commands.add(this.#commands.nameFor(route), written, path)
+    const backend = this.#commands.add(this.#commands.nameAt(path), written, path)
     return this.#use(this.#checked(backend, 'http', path))
   }
 

@@ -20,6 +20,8 @@ type CommandRoute = Extract<WrittenRoute, { command: unknown }>
 export class Commands {
   readonly #document: ConfigDocument
   readonly #all = new Map<string, CommandConfig>()
+  /** By the index of the route. */
+  #names: Map<unknown, string> | undefined
 
   constructor(document: ConfigDocument) {
     this.#document = document
@@ -47,24 +49,33 @@ export class Commands {
     } as Backend
   }
 
-  /** Routes with the same command share its copies. The name stays when the command changes, so it comes from the first route. */
-  nameFor({ command, env, host, path }: CommandRoute): string {
-    const named = this.#document.section('backends').map(([[, name]]) => name)
-    for (const other of this.#all.values()) {
-      const isSame = isDeepStrictEqual([other.command, other.env], [command, env])
-      if (isSame && !named.includes(other.name)) return other.name
+  /** The name of the command that the route at `path` has itself. */
+  nameAt(path: KeyPath): string {
+    this.#names ??= this.#nameRoutes()
+    return this.#names.get(path[1])!
+  }
+
+  /**
+   * Routes with the same command share its copies. During a push, the old routes lead to the new programs by these names.
+   * So a name comes from the last route, which is the most general, and stays when routes before it come or change.
+   */
+  #nameRoutes(): Map<unknown, string> {
+    const taken = new Set<unknown>(this.#document.section('backends').map(([[, name]]) => name))
+    const programs: { readonly name: string; readonly written: unknown }[] = []
+    const names = new Map<unknown, string>()
+    for (const [[, index], value] of this.#document.list('routes').toReversed()) {
+      const route: CommandRoute = Object(value)
+      if (!('command' in route)) continue
+      const written = [route.command, route.env]
+      let name = programs.find((each) => isDeepStrictEqual(each.written, written))?.name
+      if (name === undefined) {
+        name = freeName(route, taken)
+        taken.add(name)
+        programs.push({ name, written })
+      }
+      names.set(index, name)
     }
-    const [firstPath] = listOf(path)
-    const place = `${listOf(host)[0] ?? ''}/${typeof firstPath === 'string' ? firstPath : ''}`
-    const base =
-      place
-        .match(/\w[\w.]*/g)
-        ?.join('-')
-        .slice(0, NAME_LENGTH_MAX) ?? MAIN_NAME
-    for (let n = 1; ; n++) {
-      const name = n === 1 ? base : `${base}-${n}`
-      if (!this.#all.has(name) && !named.includes(name)) return name
-    }
+    return names
   }
 
   #check({ command, cwd, env }: CommandConfig, path: KeyPath): void {
@@ -80,5 +91,19 @@ export class Commands {
         'starts Aries itself, by its own words or by a script of package.json; name the program that listens on $PORT, such as `node server.js`'
       document.add([...path, 'command'], words)
     }
+  }
+}
+
+function freeName({ host, path }: CommandRoute, taken: ReadonlySet<unknown>): string {
+  const textOf = (value: unknown): string => (typeof value === 'string' ? value : '')
+  const place = `${textOf(listOf(host)[0])}/${textOf(listOf(path)[0])}`
+  const base =
+    place
+      .match(/\w[\w.]*/g)
+      ?.join('-')
+      .slice(0, NAME_LENGTH_MAX) ?? MAIN_NAME
+  for (let n = 1; ; n++) {
+    const name = n === 1 ? base : `${base}-${n}`
+    if (!taken.has(name)) return name
   }
 }

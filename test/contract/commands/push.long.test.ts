@@ -64,7 +64,7 @@ await t.test('a release whose copy does not start disturbs nobody', async (t) =>
   shop.code('broken', { before: `throw new Error('no such table')` })
   const { code, stderr } = await fleet.aries('push')
   t.equal(code, 1)
-  t.match(stderr, /a copy of the command pid ended with code 0.*last output.*no such table/s)
+  t.match(stderr, /a copy of the command web ended with code 0.*last output.*no such table/s)
   await shop.settled(2)
   t.same(await stop(), ['v2'])
 })
@@ -74,7 +74,7 @@ await t.test('a trial undoes copies that answer with 500', async (t) => {
   shop.code('bad', { status: 500 })
   const { code, stderr } = await fleet.aries('push', '--trial', '20s')
   t.equal(code, 1)
-  t.match(stderr, /requests to the command pid have failed with the new code/)
+  t.match(stderr, /requests to the command web have failed with the new code/)
   t.same(await stop(), ['500 bad', 'v2'])
   t.equal(await get(web, '/'), 'v2')
   await shop.settled(2)
@@ -116,8 +116,8 @@ await t.test('a rollback, a drain and a restart fail no request', async (t) => {
 await t.test('a push changes the protocol of a command, and a rollback too', async (t) => {
   const stop = shop.post()
   shop.configure({
-    routes: [{ path: '/*', backend: 'pid' }],
-    backends: { pid: { command: 'node rpc.cjs', protocol: 'h2c' } },
+    routes: [{ path: '/*', backend: 'web' }],
+    backends: { web: { command: 'node rpc.cjs', protocol: 'h2c' } },
   })
   fleet.write({
     'rpc.cjs': `require('node:http2')
