@@ -114,13 +114,13 @@ await t.test('a copy that starts again lacks the variable of a new key', async (
   t.equal(node.started[1]!.env['NEXT_KEY'], undefined)
 })
 
-await t.test('a failed change to `stop-first` ends when the old code serves again', async (t) => {
+await t.test('an undone change to `stop-first` ends when the old code serves again', async (t) => {
   const node = new TestNode()
   const rollout = node.beginDeploy({ lifecycle: 'stop-first' })
-  const switched = rollout.switchOver(() => true).catch(nothing)
+  const switched = rollout.switchOver(() => true)
   await node.pass(200)
   node.endNewest()
-  node.endNewest({ wasKilled: false })
+  node.readyNewest()
   await node.pass(200)
   await switched
   rollout.giveUp()
@@ -128,6 +128,8 @@ await t.test('a failed change to `stop-first` ends when the old code serves agai
   void rollout.settle().then(() => {
     isSettled = true
   })
+  await node.pass(200)
+  node.endNewest()
   await node.pass(1_000)
   t.equal(node.started.length, 3)
   t.notOk(isSettled)

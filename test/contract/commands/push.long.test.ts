@@ -80,6 +80,18 @@ await t.test('a trial undoes copies that answer with 500', async (t) => {
   await shop.settled(2)
 })
 
+await t.test('a trial undoes copies that are killed again and again', async (t) => {
+  const stop = shop.post()
+  const before = `const { subscribe } = await import('node:diagnostics_channel')
+subscribe('http.server.request.start', () => process.kill(0, 'SIGKILL'))`
+  shop.code('greedy', { before })
+  const { code, stderr } = await fleet.aries('push', '--trial', '20s')
+  await stop()
+  t.equal(code, 1)
+  t.match(stderr, 'a copy of the command web was ended by SIGKILL')
+  await shop.settled(2)
+})
+
 await t.test('a sticky client keeps its copy through a trial, until that copy stops', async (t) => {
   const stop = shop.post()
   const first = await fetch(`${url}/pid`)
@@ -128,6 +140,21 @@ await t.test('a push changes the protocol of a command, and a rollback too', asy
   t.equal(await get(web, '/'), 'h2c')
   t.equal((await fleet.aries('rollback')).code, 0)
   t.same(await stop(), ['h2c', 'v2'])
+})
+
+await t.test('a removed command finishes its responses, and a rollback starts it', async (t) => {
+  const stop = shop.post()
+  const { answer } = await shop.beginWait('last')
+  shop.configure({ routes: [{ path: '/*', respond: { body: 'closed' } }] })
+  await fleet.push()
+  t.equal(await get(web, '/'), 'closed')
+  await until('the idle copy has ended', async () => (await shop.copies()).length <= 1)
+  finish('last')
+  t.equal(await answer, 'v2')
+  await shop.settled(0)
+  t.equal((await fleet.aries('rollback')).code, 0)
+  t.equal(await get(web, '/'), 'v2')
+  t.same(await stop(), ['closed', 'v2'])
 })
 
 await t.test('requests wait for copies that are killed and start again', async (t) => {
