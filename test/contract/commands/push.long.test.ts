@@ -136,7 +136,7 @@ await t.test('a push changes the protocol of a command, and a rollback too', asy
       .createServer((request, response) => request.resume().on('end', () => response.end('h2c')))
       .listen(process.env.PORT)`,
   })
-  await fleet.push()
+  await fleet.push('--yes')
   t.equal(await get(web, '/'), 'h2c')
   t.equal((await fleet.aries('rollback')).code, 0)
   t.same(await stop(), ['h2c', 'v2'])
@@ -146,7 +146,7 @@ await t.test('a removed command finishes its responses, and a rollback starts it
   const stop = shop.post()
   const { answer } = await shop.beginWait('last')
   shop.configure({ routes: [{ path: '/*', respond: { body: 'closed' } }] })
-  await fleet.push()
+  await fleet.push('--yes')
   t.equal(await get(web, '/'), 'closed')
   await until('the idle copy has ended', async () => (await shop.copies()).length <= 1)
   finish('last')
