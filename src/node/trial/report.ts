@@ -38,6 +38,12 @@ export function findingOf(group: Group, { measure, error, slowMs }: Suspicion): 
   return { reason, ...(error !== undefined && { error }) }
 }
 
+export function silenceOf(group: Group): Finding {
+  return {
+    reason: `all ${group.new.turns} ${textOf(group)} hang with the new code, and not with the old`,
+  }
+}
+
 export function relapseOf(group: Group): Finding {
   const { after, old } = group
   const [now, before] = [failuresOf(after), failuresOf(old)]

@@ -1,5 +1,13 @@
 /** Judges new code by the reports of the nodes: see docs/adr/0060-trials.md. Pure. */
-import { failsLess, isWorse, Share, SUSPICIOUS_SURPRISE } from '../../base/evidence.ts'
+
+import {
+  CONVICTING_SURPRISE,
+  failsLess,
+  isWorse,
+  Share,
+  SUSPICIOUS_SURPRISE,
+} from '../../base/evidence.ts'
+import { commandIn } from '../../config/command-line.ts'
 import {
   addTurns,
   type Comparison,
@@ -14,7 +22,7 @@ import { Group } from './group.ts'
 import { HandledErrors } from './handled-errors.ts'
 import { failuresOf, unservedOf } from './measures.ts'
 import { isSuspect, missingWorkersOf, placementsOf } from './placements.ts'
-import { comparisonsOf, findingOf, relapseOf, textOf, unseenOf } from './report.ts'
+import { comparisonsOf, findingOf, relapseOf, silenceOf, textOf, unseenOf } from './report.ts'
 
 /** Latency does not count for this long after workers or tasks have changed their code, or after a surge. */
 const WARM_UP_MS = 5_000
@@ -24,6 +32,8 @@ const RATE_MEAN_MS = 3_000
 /** The new processes leak if they have grown this often in a row, to twice the memory of the old ones and the margin. */
 const GROWTHS_MIN = 3
 const GROWTH_INTERVAL_MS = 2_000
+/** A new copy may be slow at first, as when it compiles its pages. */
+const SILENT_MS = 10_000
 const MEBIBYTE = 2 ** 20
 export const MEMORY_MARGIN_BYTES = 64 * MEBIBYTE
 
@@ -73,6 +83,7 @@ export class Verdict {
   readonly #crashes = new Map<string, NodeReport['crashes']>()
   /** Turns per millisecond: the recent mean, and the sums of the time before all workers had the new code. */
   readonly #traffic = { recent: 0, usualTurns: 0, usualMs: 0 }
+  readonly #silentSinceMs = new Map<Group, number>()
   #lastMs: number | undefined
   #warmMs = 0
   #hasServed = false
@@ -111,6 +122,10 @@ export class Verdict {
     const isRepair = repairs(groups, oldRateOf)
     const taken = (worker: string): boolean => isSuspect(groups, worker)
     for (const group of groups) {
+      this.#noteSilence(group, nowMs)
+      if (nowMs - (this.#silentSinceMs.get(group) ?? nowMs) >= SILENT_MS) return silenceOf(group)
+    }
+    for (const group of groups) {
       const isOneWay = group.kind !== 'task' && oneWay.includes(group.name)
       // Such workers have all been migrated by now, and no old code is left to compare them with.
       if (isOneWay && !isFirstShare) continue
@@ -136,7 +151,9 @@ export class Verdict {
 
   /** What is being probed. */
   get doubt(): string | undefined {
-    const probed = this.#all.find(({ suspicions }) => suspicions.some(({ probe }) => probe))
+    const probed = this.#all.find(
+      (group) => this.#silentSinceMs.has(group) || group.suspicions.some(({ probe }) => probe),
+    )
     return probed && textOf(probed)
   }
 
@@ -193,6 +210,17 @@ export class Verdict {
     const key = `${tally.kind} ${tally.name}`
     if (!this.#groups.has(key)) this.#groups.set(key, new Group(tally))
     return this.#groups.get(key)
+  }
+
+  /** Nothing ends the requests to a copy that hangs. A few clients then all wait for it, and a probe would get no more turns. */
+  #noteSilence(group: Group, nowMs: number): void {
+    const { turns, overdue = 0, overdueEnded = 0 } = group.new
+    const hanging = new Share().add(overdue, turns)
+    const usual = new Share().add(group.old.overdue ?? 0, failuresOf(group.old).all)
+    const hasAnswered = overdue < turns || overdueEnded > 0
+    if (commandIn(group.name) === undefined || hasAnswered) this.#silentSinceMs.delete(group)
+    else if (!this.#silentSinceMs.has(group) && isWorse(hanging, usual, CONVICTING_SURPRISE))
+      this.#silentSinceMs.set(group, nowMs)
   }
 
   #isSurge(reports: readonly NodeReport[], isFirstShare: boolean, nowMs: number): boolean {
