@@ -71,6 +71,8 @@ export class Copies {
   #drain: { readonly version: number; readonly left: Set<string> } | undefined
   /** `leaving` is like a drain. From `ending` on, no copy is wanted. */
   #phase: 'new' | 'running' | 'leaving' | 'ending' = 'new'
+  /** When a planned stop began. */
+  #leftMs: number | undefined
   #deadlineMs = Number.POSITIVE_INFINITY
   #timer: TimerHandle | undefined
   #agedMs = 0
@@ -180,6 +182,7 @@ export class Copies {
   /** Begins a planned stop: the copies that other nodes can replace end. */
   leave(): void {
     if (this.#phase === 'running') this.#phase = 'leaving'
+    this.#leftMs ??= this.#deps.clock.nowMs()
     this.round()
   }
 
@@ -285,7 +288,8 @@ export class Copies {
     if (copy?.state === 'starting') seat.stop()
     if (copy?.state !== 'ready') return
     const nowMs = this.#deps.clock.nowMs()
-    copy.unwantedMs ??= nowMs
+    // The time for responses counts from the beginning of a stop, as the limit of a service manager does.
+    copy.unwantedMs ??= this.#leftMs ?? nowMs
     const others = this.all.filter((other) => other !== code && other.name === code.name)
     const isAwaited = this.stopsFirst(code.name) && others.some((other) => this.isWanted(other))
     const isLast = this.#phase === 'ending' && !this.#drain?.left.has(code.name)
