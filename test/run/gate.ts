@@ -18,6 +18,9 @@ export const GATE: readonly string[] = [
   // Pushes.
   contract('releases/cluster'),
   'test/sim/pushes-area.long.test.ts',
+  // Programs run unchanged.
+  contract('commands/push'),
+  'test/sim/copies-area.long.test.ts',
   // Running work ends whole.
   contract('running-work/responses'),
   // PostgreSQL.

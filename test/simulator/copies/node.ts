@@ -6,8 +6,8 @@ import type { Config } from '../../../src/config/schema.ts'
 import { Copies } from '../../../src/node/commands/copies.ts'
 import type { CopiesQuestion, CopyList } from '../../../src/wire/copies.ts'
 import { VirtualProcess } from '../runtime/process.ts'
-import { type Program, Programs } from './programs.ts'
-import { COMMAND, type CopyWorld } from './world.ts'
+import { Programs } from './programs.ts'
+import { COMMAND, type CopyWorld, type Program } from './world.ts'
 
 /** A node hears a front whose last question is no older. */
 const HEARD_MS = 4_900

@@ -1,30 +1,17 @@
 /** A model of the relay and its process groups. They are slow, fail to start, crash and ignore their signal. */
 import type { CopyEvents, CopyStart } from '../../../src/node/commands/relay/relay-ipc.ts'
 import type { CopyRunner } from '../../../src/node/commands/relay-process.ts'
-import type { SimNode } from './node.ts'
-import type { CopyWorld } from './world.ts'
+import type { CopyWorld, NodeModel, Program } from './world.ts'
 
 const START_MS_MAX = 3_000
 const STOP_TIMEOUT_MS = 5_000
 
-export interface Program {
-  readonly name: string
-  readonly node: SimNode
-  readonly start: CopyStart
-  readonly events: CopyEvents
-  /** The front of each response that runs. */
-  readonly responses: Set<{ readonly front: string }>
-  /** The fronts that had to be done with it when it got its signal. */
-  doneFronts: readonly string[]
-  state: 'starting' | 'ready' | 'ending' | 'gone'
-}
-
 export class Programs implements CopyRunner {
   readonly port = 0
   readonly #world: CopyWorld
-  readonly #node: SimNode
+  readonly #node: NodeModel
 
-  constructor(world: CopyWorld, node: SimNode) {
+  constructor(world: CopyWorld, node: NodeModel) {
     this.#world = world
     this.#node = node
     node.process.onDeath(() => {

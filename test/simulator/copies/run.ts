@@ -32,7 +32,7 @@ const NEWS_MS = 15_000
 const REST_MS = 60_000
 
 export class CopyRun {
-  readonly #world: CopyWorld
+  readonly #world: CopyWorld<SimNode>
   readonly #trace = new Trace(80)
   readonly #violations: string[] = []
   readonly #stats: Record<string, number> = {}

@@ -3,18 +3,39 @@ import type { VirtualClock } from '../../../src/base/virtual-clock.ts'
 import type { Random } from '../../../src/base/world.ts'
 import type { Config } from '../../../src/config/schema.ts'
 import type { MemberState } from '../../../src/gossip/types.ts'
+import type { CopyEvents, CopyStart } from '../../../src/node/commands/relay/relay-ipc.ts'
+import type { CopiesQuestion, CopyList } from '../../../src/wire/copies.ts'
 import type { Network } from '../pushes/network.ts'
-import type { SimNode } from './node.ts'
-import type { Program } from './programs.ts'
+import type { VirtualProcess } from '../runtime/process.ts'
 
 export const COMMAND = 'web'
 
-export interface CopyWorld {
+/** What programs and fronts need of a node. */
+export interface NodeModel {
+  readonly id: string
+  readonly process: VirtualProcess
+  answer(question: CopiesQuestion): Promise<CopyList>
+  checkSignal(program: Program): void
+}
+
+export interface Program {
+  readonly name: string
+  readonly node: NodeModel
+  readonly start: CopyStart
+  readonly events: CopyEvents
+  /** The front of each response that runs. */
+  readonly responses: Set<{ readonly front: string }>
+  /** The fronts that had to be done with it when it got its signal. */
+  doneFronts: readonly string[]
+  state: 'starting' | 'ready' | 'ending' | 'gone'
+}
+
+export interface CopyWorld<Node extends NodeModel = NodeModel> {
   readonly clock: VirtualClock
   readonly random: Random
   readonly network: Network
   /** The latest process of each node, and what gossip says of it. */
-  readonly nodes: Map<string, SimNode>
+  readonly nodes: Map<string, Node>
   readonly states: Map<string, MemberState>
   /** By the id of the copy. */
   readonly programs: Map<string, Program>
