@@ -9,11 +9,12 @@ import type { CommandLine } from '../../config/schema/command.ts'
 import { interpolate } from '../../config/text/interpolate.ts'
 import { commandEnvironment } from '../../node/commands/environment.ts'
 import { argvOf } from '../../node/commands/relay/program.ts'
+import { groupsIn } from '../../node/jobs/keeper/process-group.ts'
 import { refuse } from '../shared/manifest.ts'
 import type { RunResult } from './owner-check.ts'
 
 const OUTPUT_LENGTH_MAX = 16_384
-/** How long output is awaited from processes that have left the group. */
+/** How long output is awaited from processes that have left the session. */
 const LINGER_MS = 500
 /** The exit code of a shell that does not find a program. */
 const NOT_FOUND = 127
@@ -57,7 +58,9 @@ export async function runCheck(
     })
   }
   const closed = once(child, 'close')
-  const kill = (): void => killGroup(child.pid!)
+  const kill = (): void => {
+    for (const group of groupsIn(child.pid!)) killGroup(group)
+  }
   const limit = AbortSignal.timeout(timeoutMs)
   const stop = AbortSignal.any([signal, limit])
   if (stop.aborted) kill()

@@ -26,6 +26,14 @@ export function signalGroup(pid: number, signal: NodeJS.Signals | 0): boolean {
   }
 }
 
+/** The process groups of a session. A program such as `timeout` begins a group of its own. */
+export function groupsIn(session: number): Set<number> {
+  const own = processIds()
+    .map(statOf)
+    .filter((fields) => Number(fields[3]) === session)
+  return new Set([session, ...own.map((fields) => Number(fields[2]))])
+}
+
 export class GroupMeter {
   readonly #pageBytes = pageBytes(auxiliary())
   #totals = new Map<number, GroupTotals>()
