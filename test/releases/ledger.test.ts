@@ -2,6 +2,7 @@
 import t from 'tap'
 import {
   accepted,
+  beforeStarted,
   begun,
   EMPTY_LEDGER,
   ended,
@@ -9,6 +10,7 @@ import {
   madeFinal,
   migrating,
   neededReleases,
+  newest,
 } from '../../src/releases/shared/ledger.ts'
 
 const TERMS = { lacksMap: false, readsAllStates: true }
@@ -45,4 +47,11 @@ t.test('a final push counts as accepted although its command has died', async (t
   const { history, kept } = pushing(madeFinal(pushing(first, 2), TERMS), 3)
   t.match(history, [{ outcome: 'accepted' }, { outcome: 'accepted' }, { outcome: 'running' }])
   t.same(kept[0], { release: nameOf(2), before: nameOf(1) })
+})
+
+t.test('a copy that a member of 0.8.0 has kept does not erase the open job', async (t) => {
+  const whole = beforeStarted(pushing(first, 2), { job: '0123456789', node: 'n1' })
+  const { openJob, ...ofOldMember } = whole
+  t.same(newest([ofOldMember, whole]).openJob, openJob)
+  t.same(newest([whole, ofOldMember]).openJob, openJob)
 })

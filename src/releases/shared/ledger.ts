@@ -88,11 +88,12 @@ export const EMPTY_LEDGER: Ledger = { version: 0, kept: [], history: [] }
 
 /**
  * Orders the copies of a ledger. A store that has lost a decision may give its version a second time. An acceptance then
- * wins, because states may have been migrated for it.
+ * wins, because states may have been migrated for it. The copy of a member that has run 0.8.0 lacks `openJob`, and loses.
  */
-export function rankOf({ version, history }: Ledger): number {
+export function rankOf({ version, history, openJob }: Ledger): number {
   const last = history.at(-1)
-  return version + (last && outcomeWithoutCommand(last) === 'accepted' ? 0.5 : 0)
+  const isAccepted = last && outcomeWithoutCommand(last) === 'accepted'
+  return version + (isAccepted ? 0.5 : 0) + (openJob ? 0.25 : 0)
 }
 
 /** Only ledgers with the origin of the first one count. */
