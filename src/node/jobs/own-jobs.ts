@@ -91,6 +91,8 @@ export class OwnJobs {
   readonly #init: OwnJobsInit
   readonly #events: OwnJobsEvents
   readonly runner: JobRunner
+  /** The last job of a push as this node knows it. The store may lose its record. */
+  lastOfPush: JobInfo | undefined
   readonly #running = new Map<string, OwnJob>()
   /** Jobs whose end is not in the store yet. */
   readonly #recording = new Map<Promise<void>, string>()
@@ -167,6 +169,7 @@ export class OwnJobs {
   /** Like `begin`. */
   beginForPush(info: JobInfo, { argv: [file, ...args], cwd, env, timeoutMs }: PushJob): void {
     const { id } = info
+    this.lastOfPush = info
     const job = this.#begin(info, {
       file: file!,
       isProgram: true,
@@ -334,7 +337,9 @@ export class OwnJobs {
     job.limitTimer?.cancel()
     this.#ended++
     this.#deps.log.info({ job: id, ...end }, 'job ended')
-    const writing = this.#record(job, this.#endOf(job, end, known)).finally(() => {
+    const info = this.#endOf(job, end, known)
+    if (this.lastOfPush?.id === id) this.lastOfPush = info
+    const writing = this.#record(job, info).finally(() => {
       this.#recording.delete(writing)
       this.#events.jobEnded()
     })

@@ -14,7 +14,10 @@ const OUTPUT_BYTES_MAX = 256 * 1024
 
 interface PushJobsDeps {
   readonly table: Pick<JobTable, 'find' | 'change'>
-  readonly own: Pick<OwnJobs, 'whileStarting' | 'beginForPush' | 'isUnsettled' | 'outputOf'>
+  readonly own: Pick<
+    OwnJobs,
+    'whileStarting' | 'beginForPush' | 'isUnsettled' | 'outputOf' | 'lastOfPush'
+  >
   readonly clock: Clock
 }
 
@@ -67,6 +70,9 @@ export class PushJobs {
     const { table, own, clock } = this.#deps
     for (;;) {
       const entry = await table.find(id)
+      // The store may have gone back, and another node may have entered the job as lost since.
+      if (own.lastOfPush?.id === id && (!entry || entry.info.state === 'lost'))
+        return own.lastOfPush
       if (entry && !isOrphaned(entry, this.#init.node, own)) return entry.info
       const lost: JobInfo = entry
         ? lostJob(entry.info, clock.wallMs())

@@ -63,14 +63,15 @@ export class Before {
         (error: unknown) => toAriesError(error).message,
       )
     const job = await this.#follow(open)
-    if (job.state === 'lost' && job.startedMs !== null) refuse(unknownText(open, job))
+    // The store may have lost the record of a job that has run.
+    const hasStarted = refusal === undefined || job.startedMs !== null
+    if (job.state === 'lost' && hasStarted) refuse(unknownText(open, job))
     const outcome = outcomeOf(job)
     await cluster.update((ledger) => beforeEnded(ledger, outcome))
     if (outcome === 'succeeded') return
-    const how =
-      job.startedMs === null
-        ? (refusal ?? 'it has not started')
-        : (job.why ?? `it ended with ${job.signal ?? `code ${job.exitCode}`}`)
+    const how = hasStarted
+      ? (job.why ?? `it ended with ${job.signal ?? `code ${job.exitCode}`}`)
+      : refusal
     refuse(`push.before has failed on ${node.id} (job ${open.job}): ${how}`)
   }
 

@@ -1,6 +1,7 @@
 /** `push.before`: one node runs a command for each push, before any client meets the release. */
 import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { DatabaseSync } from 'node:sqlite'
 import t from 'tap'
 import type { RunningCommand } from '../../helpers/aries.ts'
 import { isAlive } from '../../helpers/exit.ts'
@@ -139,6 +140,23 @@ await t.test('a job outlives its terminal, and no other runs beside it', SLOW, a
   await fleet.aries('logs', job, '--follow')
   t.match(await push(), { code: 0, stderr: `earlier push has succeeded (job ${job})` })
   t.same(takeRuns(), ['three', 'four'])
+})
+
+await t.test('a job still counts when the store has lost its record', SLOW, async (t) => {
+  const { running, job } = await beginWaiting('forgotten')
+  const store = new DatabaseSync(join(fleet.root, 'aries.db'), { timeout: PATIENCE_MS })
+  store.prepare('DELETE FROM aries_jobs WHERE id = ?').run(job)
+  store.close()
+  running.kill('SIGKILL')
+  write('four')
+  t.match(await push('--force', '--rerun-before'), { code: 1, stderr: 'earlier push still runs' })
+  rmSync(GATE)
+  await until(
+    'a push learns that the job has succeeded',
+    async () => (await push()).stderr.includes(`earlier push has succeeded (job ${job})`),
+    PATIENCE_MS,
+  )
+  t.same(takeRuns(), ['forgotten', 'four'])
 })
 
 await t.test(

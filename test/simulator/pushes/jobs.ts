@@ -40,6 +40,7 @@ export class Jobs {
       beginForPush: (info: JobInfo, job: PushJob) => void this.#run(info, job),
       isUnsettled: (id: string) => starting.has(id) || this.#unsettled.has(id),
       outputOf: () => [] as never,
+      lastOfPush: undefined,
     }
     this.ofPushes = new PushJobs({ table: this.#table, own, clock: realWorld.clock }, init)
     currentProcess()!.onDeath(() => this.#killAll())
