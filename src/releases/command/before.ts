@@ -72,7 +72,12 @@ export class Before {
     const how = hasStarted
       ? (job.why ?? `it ended with ${job.signal ?? `code ${job.exitCode}`}`)
       : refusal
-    refuse(`push.before has failed on ${node.id} (job ${open.job}): ${how}`)
+    const withheld = this.#init.findings.get(node)!.withheldVariables ?? []
+    const hint =
+      job.exitCode && withheld.length > 0
+        ? `\nthe command does not get ${withheld.join(', ')}, because Aries keeps the password of the store and the cluster key from programs; if the command needs a database, set a variable of its own on the nodes, as in \`before: DATABASE_URL=$MIGRATION_URL prisma migrate deploy\``
+        : ''
+    refuse(`push.before has failed on ${node.id} (job ${open.job}): ${how}${hint}`)
   }
 
   /** Those that wait for their first release or stop come last. */

@@ -1,6 +1,8 @@
 /** A node's part in `push.before`. */
 import type { Logger } from '../../base/log.ts'
+import { environmentForCode } from '../../config/environment.ts'
 import type { Config } from '../../config/schema.ts'
+import { NAMED_SECRETS } from '../../config/secret-variables.ts'
 import type { NodeCode } from '../../member/release-follower.ts'
 import { commandEnvironment } from '../../node/commands/environment.ts'
 import { argvOf, programProblem } from '../../node/commands/relay/program.ts'
@@ -25,6 +27,15 @@ export async function beforeProblemOf(config: Config): Promise<string | undefine
   const { before } = config.push
   const problem = before && (await programProblem(before, placeOf(config)))
   return problem && `push.before: ${problem}`
+}
+
+/** The variables of tasks that `push.before` does not get, and may have counted on. */
+export function withheldVariablesOf(config: Config): string[] {
+  if (config.push.before === undefined) return []
+  const ofTasks = environmentForCode()
+  return [...new Set([...NAMED_SECRETS, ...(config.secretVariables ?? [])])].filter(
+    (name) => name !== 'ARIES_CLUSTER_KEY' && name in ofTasks,
+  )
 }
 
 function placeOf(config: Config): { cwd: string; env: NodeJS.ProcessEnv } {

@@ -21,7 +21,7 @@ import { missingPrograms } from '../../node/commands/missing-programs.ts'
 import type { Choice, Ledger } from '../shared/ledger.ts'
 import { refuse } from '../shared/manifest.ts'
 import type { Findings } from '../shared/steps.ts'
-import { beforeProblemOf } from './before-jobs.ts'
+import { beforeProblemOf, withheldVariablesOf } from './before-jobs.ts'
 import type { ReleaseFolder } from './folder.ts'
 import { checkLinkedFolders, makeLinkedFolders } from './linked-folders.ts'
 import {
@@ -116,6 +116,7 @@ async function examine(check: Check): Promise<Checked> {
     trialMs: config.deploy.trialMs,
     rollout: config.push.rollout,
     beforeProblem: role === 'node' ? await beforeProblemOf(config) : undefined,
+    withheldVariables: withheldVariablesOf(config),
     hasBefore: config.push.before !== undefined,
     hasCheck: config.push.check !== undefined,
     checkTimeoutMs: config.push.checkTimeoutMs,

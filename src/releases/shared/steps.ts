@@ -90,6 +90,8 @@ export interface Findings {
   readonly rollout?: 'parallel' | 'serial'
   /** Why this node cannot run `push.before`. */
   readonly beforeProblem?: string | undefined
+  /** The names of the secret variables that `push.before` does not get. */
+  readonly withheldVariables?: readonly string[]
   /** Whether the release has `push.before`, and `push.check`. */
   readonly hasBefore?: boolean
   readonly hasCheck?: boolean

@@ -12,7 +12,10 @@ import { startShop } from './push-commands.ts'
 t.setTimeout(600_000)
 const SLOW = { timeout: PATIENCE_MS }
 const fleet = new Fleet(t)
-const { web, configure, startNode } = await startShop(fleet, { SHOP_DATABASE: 'the database' })
+const { web, configure, startNode } = await startShop(fleet, {
+  SHOP_DATABASE: 'the database',
+  PGPASSWORD: 'of the store',
+})
 const RUNS = join(fleet.root, 'runs')
 const GATE = join(fleet.root, 'gate')
 /** Keeps the job running while `GATE` exists. */
@@ -74,7 +77,8 @@ await t.test('a first push is refused if its program is missing or fails', SLOW,
   write('bad', "console.error('no such table'); process.exit(4)")
   t.match(await push(), {
     code: 1,
-    stderr: /no such table.*is refused.*push\.before has failed on n1.*code 4/s,
+    stderr:
+      /no such table.*is refused.*push\.before has failed on n1.*code 4.*does not get PGPASSWORD, because/s,
   })
   t.same(takeRuns(), ['bad'])
   await t.rejects(get(web, '/hello'), 'nothing serves')
