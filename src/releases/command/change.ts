@@ -99,6 +99,8 @@ interface CheckResult {
   readonly outcome: Attempt['check']
   readonly runs: number
   readonly failedRuns: number
+  /** The check has convicted the release only after its acceptance, and a rollback has to follow. */
+  readonly needsRollback?: true
 }
 
 export interface ChangeResult {
@@ -143,6 +145,9 @@ export class Change {
   #checkOutcome: Attempt['check']
   /** The check has not passed before the change, so it undoes nothing, and runs again only after the acceptance. */
   #checksLater = false
+  /** The check has passed with classes that the acceptance removes, so it runs again after that. */
+  #checksAgain = false
+  #needsRollback = false
   /** Aborted by Ctrl-C, and when the check has convicted the release. */
   #signal: AbortSignal
 
@@ -190,7 +195,7 @@ export class Change {
         throw new AriesError(error.code, `${problem}\n${todo}`)
       })
     const failures = [...complaints, ...(await this.#settle(true))]
-    if (this.#checksLater) failures.push(...(await this.#checkAccepted()))
+    if (this.#checksLater || this.#checksAgain) failures.push(...(await this.#checkAccepted()))
     const { before, check } = this.#plan
     const { runs = 0, failedRuns = 0 } = this.#ownerCheck ?? {}
     return {
@@ -205,7 +210,13 @@ export class Change {
       restarts: restartLines(this.#findings),
       keptFiles: await this.#keptFiles(),
       before: before && { command: before.text, ...this.#own!.before! },
-      check: check && { command: check.text, outcome: this.#checkOutcome, runs, failedRuns },
+      check: check && {
+        command: check.text,
+        outcome: this.#checkOutcome,
+        runs,
+        failedRuns,
+        ...(this.#needsRollback && { needsRollback: true }),
+      },
       failures,
     }
   }
@@ -272,12 +283,14 @@ export class Change {
     await this.#stage(this.#running('node', (findings) => !isStagedForCode(findings)))
     await this.#stage(this.#running('front'))
     await this.#ownerCheck.passLast()
-    this.#checkOutcome = 'passed'
+    this.#checksAgain = this.#running('node', (each) => each.removesClasses === true).length > 0
+    if (!this.#checksAgain) this.#checkOutcome = 'passed'
   }
 
   /** Resolves with what the user has to know. */
   async #checkAccepted(): Promise<string[]> {
     const check = this.#ownerCheck!
+    if (this.#checksAgain) this.#tools.remark('the classes that the release removes are gone now')
     const failure = await check.passLast().then(
       () => undefined,
       (error: unknown) => toAriesError(error).message,
@@ -288,8 +301,13 @@ export class Change {
     this.#checkOutcome = outcome
     await this.#cluster.addToEnded((ledger) => checked(ledger, outcome)).catch(() => undefined)
     if (failure === undefined) return []
-    const todo = 'the release stays, because the check has not passed before the push either'
-    return [[failure, ...check.outputLines, todo].join('\n')]
+    const reason = [failure, ...check.outputLines].join('\n')
+    if (this.#checksLater)
+      return [
+        `${reason}\nthe release stays, because the check has not passed before the push either`,
+      ]
+    this.#needsRollback = !this.#own!.isFinal
+    return [this.#needsRollback ? reason : finalText(reason)]
   }
 
   /** Fronts differ if they have missed releases. */
@@ -570,7 +588,7 @@ export class Change {
     // The output stays out of the ledger.
     const reason = [message, ...(check?.complaint ? check.outputLines : [])].join('\n')
     await check?.end()
-    this.#checksLater = false
+    this.#checksLater = this.#checksAgain = false
     const own = () => this.#own
     // The nodes may have written the ledger.
     const isKnown = await cluster.readLedger().then(

@@ -1,10 +1,11 @@
 /** `aries push`, `aries rollback` and `aries releases`. Each resolves with its result, as data and as text. */
 import { count } from '../../admin/text.ts'
+import { toAriesError } from '../../base/errors.ts'
 import { isAhead, type Ledger, outcomeWithoutCommand, runningAttempt } from '../shared/ledger.ts'
 import { lowerPriority } from '../shared/low-priority.ts'
 import { refuse } from '../shared/manifest.ts'
 import type { BeforePlan } from './before.ts'
-import { Change, type Plan, type Tools } from './change.ts'
+import { Change, type ChangeResult, type Plan, type Tools } from './change.ts'
 import { runCheck } from './check-process.ts'
 import { Cluster, type Command } from './cluster.ts'
 import { commitOf } from './git.ts'
@@ -15,6 +16,7 @@ import {
   commandText,
   type HistoryRow,
   historyText,
+  indented,
   keptLines,
   leftOutLines,
   migratedText,
@@ -75,31 +77,58 @@ export async function push(
   lowerPriority()
   const packed = pack(settings, access.keys)
   const { hasCommands } = settings
-  return change({ kind: 'push', hasCommands, ...options }, access, tools, (ledger) => {
-    for (const line of [sizeText(packed), ...leftOutLines(packed)]) tools.remark(line)
-    const commit = commitOf(packed.folder)
-    const { before, check, folder: cwd } = settings
-    return {
-      release: packed.release,
-      packed,
-      commit,
-      before: before === undefined ? undefined : { text: commandText(before), mode },
-      check:
-        check === undefined
-          ? undefined
-          : {
-              text: commandText(check),
-              run: (timeoutMs, signal) =>
-                runCheck({ command: check, cwd, keys: access.keys, timeoutMs }, signal),
-            },
-      warnings: (running) => [
-        ...ignoredLines(settings, packed, running),
-        ...staleLines(packed, commit, ledger),
-        ...environmentLines(settings),
-      ],
-      trialMs: trialMs ?? (settings.setsTrial ? 'configured' : undefined),
-    }
-  })
+  const output = await change(
+    { kind: 'push', hasCommands, ...options },
+    access,
+    tools,
+    (ledger) => {
+      for (const line of [sizeText(packed), ...leftOutLines(packed)]) tools.remark(line)
+      const commit = commitOf(packed.folder)
+      const { before, check, folder: cwd } = settings
+      return {
+        release: packed.release,
+        packed,
+        commit,
+        before: before === undefined ? undefined : { text: commandText(before), mode },
+        check:
+          check === undefined
+            ? undefined
+            : {
+                text: commandText(check),
+                run: (timeoutMs, signal) =>
+                  runCheck({ command: check, cwd, keys: access.keys, timeoutMs }, signal),
+              },
+        warnings: (running) => [
+          ...ignoredLines(settings, packed, running),
+          ...staleLines(packed, commit, ledger),
+          ...environmentLines(settings),
+        ],
+        trialMs: trialMs ?? (settings.setsTrial ? 'configured' : undefined),
+      }
+    },
+  )
+  return output.data.check?.needsRollback ? takeBack(output.data, access, tools) : output
+}
+
+/** Rolls back a release that its check has convicted, and throws the error for the user. */
+async function takeBack(
+  { release, failures }: ChangeResult,
+  access: Access,
+  tools: Tools,
+): Promise<never> {
+  const command = { kind: 'rollback', isForced: false, listsKept: false } as const
+  // The check itself has given traffic to the new routes.
+  const confirm = async (): Promise<boolean> => true
+  const [outcome, ...trouble] = await change(command, access, { ...tools, confirm }, (ledger) => {
+    if (ledger.history.at(-1)!.release !== release)
+      refuse('another push or rollback has begun meanwhile')
+    return rollbackPlan(ledger, undefined, tools)
+  }).then(
+    ({ data }) => [`is rolled back, and the cluster has ${data.release} again`, ...data.failures],
+    (error: unknown) => ['is accepted, and its rollback has failed', toAriesError(error).message],
+  )
+  const reasons = [...failures, ...trouble].map(indented)
+  return refuse([`release ${release} ${outcome}:`, ...reasons].join('\n'))
 }
 
 export function rollback(
@@ -107,12 +136,16 @@ export function rollback(
   access: Access,
   tools: Tools,
 ): Promise<Output> {
-  return change({ kind: 'rollback', ...options }, access, tools, (ledger) => {
-    const release = earlierRelease(ledger, name)
-    const { commit } = ledger.history.findLast((each) => each.release === release) ?? {}
-    tools.remark(`back to release ${release}`)
-    return { release, commit, trialMs: 0, goesBack: !isAhead(ledger, release) }
-  })
+  return change({ kind: 'rollback', ...options }, access, tools, (ledger) =>
+    rollbackPlan(ledger, name, tools),
+  )
+}
+
+function rollbackPlan(ledger: Ledger, name: string | undefined, { remark }: Tools): Plan {
+  const release = earlierRelease(ledger, name)
+  const { commit } = ledger.history.findLast((each) => each.release === release) ?? {}
+  remark(`back to release ${release}`)
+  return { release, commit, trialMs: 0, goesBack: !isAhead(ledger, release) }
 }
 
 export async function history({ admin, keys }: Access): Promise<Output> {
@@ -150,7 +183,7 @@ export async function change(
   access: Access,
   tools: Tools,
   plan: (ledger: Ledger) => Plan,
-): Promise<Output> {
+): Promise<Output & { readonly data: ChangeResult }> {
   const cluster = await Cluster.connect(access.admin, access.keys, command)
   try {
     tools.remark(`cluster ${cluster.name} at ${access.admin}`)

@@ -106,6 +106,7 @@ export class OwnerCheck {
     this.#stage = lastStage(performance.now(), trialMs)
     if (!this.#running) this.watch(() => undefined)
     await this.#running
+    this.#running = undefined
     this.convicted.throwIfAborted()
     signal.throwIfAborted()
   }

@@ -113,6 +113,7 @@ async function examine(check: Check): Promise<Checked> {
     needsDeploy,
     hasModules: config.classes.size + config.tasks.size + (config.commands?.size ?? 0) > 0,
     addsModules,
+    removesClasses: [...(before?.classes.keys() ?? [])].some((name) => !config.classes.has(name)),
     trialMs: config.deploy.trialMs,
     rollout: config.push.rollout,
     beforeProblem: role === 'node' ? await beforeProblemOf(config) : undefined,

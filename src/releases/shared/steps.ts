@@ -88,6 +88,8 @@ export interface Findings {
   readonly trialMs: number
   /** Absent: the member runs 0.7.0. */
   readonly rollout?: 'parallel' | 'serial'
+  /** A staged release keeps the classes that it removes, so only the accepted release shows who misses them. */
+  readonly removesClasses?: boolean
   /** Why this node cannot run `push.before`. */
   readonly beforeProblem?: string | undefined
   /** The names of the secret variables that `push.before` does not get. */

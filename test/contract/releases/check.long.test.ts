@@ -15,6 +15,11 @@ const { web, configure } = await startShop(fleet)
 const ORDER = join(fleet.root, 'order')
 const PID = join(fleet.root, 'pid')
 const PATHS = ['/hello', '/cart/a', '/site/index.html']
+const ROUTES = [
+  { path: '/hello', task: '../hello.js' },
+  { path: '/cart/:key', worker: '../cart.js' },
+  { path: '/site/*', files: '../public' },
+]
 
 /** It fails unless each path says "right". The file `ORDER` has the next run fail, or hang with a child process. */
 const smokeOf = (port: number, paths: string[]) => `import { spawn } from 'node:child_process'
@@ -43,11 +48,7 @@ export default class extends Worker {
   })
   configure({
     push: { check: 'node smoke.js', ...push },
-    routes: [
-      { path: '/hello', task: '../hello.js' },
-      { path: '/cart/:key', worker: '../cart.js' },
-      { path: '/site/*', files: '../public' },
-    ],
+    routes: ROUTES,
   })
 }
 
@@ -153,6 +154,28 @@ await t.test('a check that has failed before the change undoes nothing', SLOW, a
     stdout: 'push.check has passed',
   })
 })
+
+await t.test(
+  'a release that removes a class that it still needs is rolled back',
+  SLOW,
+  async (t) => {
+    write({})
+    fleet.write({
+      'prices.js': `import { Worker } from 'aries'
+export default class extends Worker { fetch() {} quote() { return 'right' } }`,
+      'hello.js': `export default async (_, { workers }) => new Response(await workers.get('prices', crypto.randomUUID()).call.quote())`,
+    })
+    const settings = { push: { check: 'node smoke.js' }, routes: ROUTES }
+    configure({ ...settings, classes: { prices: { worker: '../prices.js' } } })
+    await fleet.push()
+    configure(settings)
+    t.match(await push(), { code: 1, stderr: /is rolled back.*\/hello says/s })
+    t.same(await answers(), ['right', 'right', 'right'])
+    t.match(await fleet.history(), [{ kind: 'rollback', isCurrent: true }, { check: 'failed' }])
+    write({})
+    t.match(await push(), { code: 0, stdout: 'push.check has passed' })
+  },
+)
 
 await t.test('a missing program is refused', SLOW, async (t) => {
   write({ task: 'wrong', push: { check: ['no-such-test', `$\{HOME}`] } })
