@@ -44,12 +44,11 @@ export async function push(options: Options): Promise<number> {
   const why = build && (await runBuildCommand(build))
   if (why !== undefined) throw new AriesError('ARIES_E_CONFIG', why)
   const code = await commands()
-  if (options.dryRun) return show(await code.dryRun(configFile, await accessOf(options)), options)
   const { trial: trialMs, skipBefore, rerunBefore } = options
   const beforeMode = skipBefore ? 'skip' : rerunBefore ? 'rerun' : 'run'
-  return change(options, (access, tools) =>
-    code.push({ configFile, trialMs, beforeMode, ...changeOptionsOf(options) }, access, tools),
-  )
+  const order = { configFile, trialMs, beforeMode, ...changeOptionsOf(options) } as const
+  if (options.dryRun) return show(await code.dryRun(order, await accessOf(options)), options)
+  return change(options, (access, tools) => code.push(order, access, tools))
 }
 
 export async function rollback(name: string | undefined, options: Options): Promise<number> {

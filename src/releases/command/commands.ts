@@ -47,7 +47,10 @@ interface PushOptions extends ChangeOptions {
   readonly beforeMode: BeforePlan['mode']
 }
 
-export async function dryRun(configFile: string, { keys }: Access): Promise<Output> {
+export async function dryRun(
+  { configFile, trialMs, beforeMode }: PushOptions,
+  { keys }: Access,
+): Promise<Output> {
   const settings = await readProjectSettings(configFile)
   const packed = pack(settings, keys)
   const files = packed.manifest.entries
@@ -56,7 +59,8 @@ export async function dryRun(configFile: string, { keys }: Access): Promise<Outp
   const leftOut = packed.leftOut.map(([path, why]) => ({ path, why }))
   const lines = leftOut.map(({ path, why }) => `left out: ${path} (${why})`)
   const warnings = [...ignoredLines(settings, packed, undefined), ...environmentLines(settings)]
-  const [before, check] = [settings.before, settings.check].map((each) => each && commandText(each))
+  const before = settings.before && beforeMode !== 'skip' ? commandText(settings.before) : undefined
+  const check = settings.check && trialMs !== 0 ? commandText(settings.check) : undefined
   const commands = [
     ...(before ? [`push.before would run on one node: ${before}`] : []),
     ...(check ? [`push.check would run on this computer: ${check}`] : []),

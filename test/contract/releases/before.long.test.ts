@@ -70,6 +70,7 @@ await t.test('a first push is refused if its program is missing or fails', SLOW,
     (await fleet.aries('push', '--dry-run')).stdout,
     'push.before would run on one node: no-such-tool migrate',
   )
+  t.notMatch((await fleet.aries('push', '--dry-run', '--skip-before')).stdout, 'would run')
   t.match(await push(), {
     code: 1,
     stderr: /n1: push\.before: the program no-such-tool is neither.*install it/,

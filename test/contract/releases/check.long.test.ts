@@ -67,6 +67,7 @@ await t.test(
     t.match(JSON.parse((await fleet.aries('push', '--dry-run', '--json')).stdout), {
       check: 'node smoke.js',
     })
+    t.notMatch((await fleet.aries('push', '--dry-run', '--trial', '0')).stdout, 'would run')
     const { code, stdout, stderr } = await push('--json')
     t.equal(code, 0, stderr)
     t.match(JSON.parse(stdout).check, { command: 'node smoke.js', outcome: 'passed' })
