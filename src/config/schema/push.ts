@@ -75,7 +75,7 @@ export const pushSchema = z
       .enum(['stay', 'travel'])
       .optional()
       .describe(
-        'What becomes of the packages that came only with Aries, or with `typescript` or `wrangler` in `devDependencies`, if nothing in the project seems to load them. Default: `stay` in edition 2 if the project has no `command`, otherwise `travel`.',
+        'What becomes of the packages that came only with Aries, or with `typescript` or `wrangler` in `devDependencies`, if nothing in the project seems to load them. Default: `stay` in edition 2 if the project has no `command` and no `before`, otherwise `travel`.',
       ),
     rollout: z
       .enum(['parallel', 'serial'])

@@ -89,7 +89,8 @@ export async function readProjectSettings(configFile: string): Promise<ProjectSe
     ([, each]) => 'command' in Object(each),
   )
   // A shell or a script of package.json may start any package.
-  const usual = hasCommands ? 'travel' : EDITIONS[own.edition]!.sparePackages
+  const runsPrograms = hasCommands || own.push?.before !== undefined
+  const usual = runsPrograms ? 'travel' : EDITIONS[own.edition]!.sparePackages
   const { sparePackages = usual } = own.push ?? {}
   for (const path of dataOf(document, folder, absolute)) leftOut.set(path, 'data')
   for (const path of linked) leftOut.set(join(folder, path), 'a linked folder')

@@ -208,3 +208,12 @@ t.test(
     )
   },
 )
+
+t.test('all packages travel with a `push.before`, which may start any of them', async (t) => {
+  const folder = projectWith(t, {
+    'config/aries.yaml': `${CONFIG['config/aries.yaml']}push: { before: tsc -p migrations }`,
+    'package.json': JSON.stringify({ devDependencies: versions('typescript') }),
+    ...manifests({ typescript: { bin: { tsc: 'bin/tsc' } } }),
+  })
+  t.same(await packagesOf(folder), ['typescript'])
+})
