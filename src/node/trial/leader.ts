@@ -6,6 +6,8 @@ import { EMPTY_REPORT, type NodeReport, type TrialInfo, type TrialOrder } from '
 import { Course } from './course.ts'
 
 const ROUND_MS = 500
+/** While the tasks return to the old code, all workers still serve clients with the code that has failed. */
+const HURRIED_ROUND_MS = 100
 const CALL_TIMEOUT_MS = 3_000
 /** The trial goes on without a node that has not responded for this long. */
 const LOST_MS = 10_000
@@ -23,6 +25,8 @@ export class Leader {
   /** When each node has last reported. */
   readonly #heardMs = new Map<string, number>()
   #isStopped = false
+  #hasHeardFailure = false
+  #pause = Promise.withResolvers<void>()
 
   constructor(deps: LeaderDeps, info: TrialInfo) {
     this.#deps = deps
@@ -32,6 +36,11 @@ export class Leader {
 
   stop(): void {
     this.#isStopped = true
+  }
+
+  /** Begins the next round at once. */
+  wake(): void {
+    this.#pause.resolve()
   }
 
   /** Resolves when the trial is over, or another node leads it. */
@@ -52,7 +61,9 @@ export class Leader {
         await Promise.all(asking)
         return
       }
-      await sleep(clock, ROUND_MS)
+      this.#pause = Promise.withResolvers()
+      const pauseMs = order.info.stage === 'undoing-tasks' ? HURRIED_ROUND_MS : ROUND_MS
+      await Promise.race([sleep(clock, pauseMs), this.#pause.promise])
     }
   }
 
@@ -66,6 +77,9 @@ export class Leader {
       if (term !== this.#info.term || leader !== this.#info.leader) this.stop()
       this.#heardMs.set(node, world.clock.nowMs())
       this.#reports.push(report)
+      if (report.failure === undefined || this.#hasHeardFailure) return
+      this.#hasHeardFailure = true
+      this.wake()
     } catch (thrown) {
       const { code, message } = toAriesError(thrown)
       if (code === 'ARIES_E_NO_ENDPOINT')

@@ -83,6 +83,7 @@ export class Trials {
     const participant = this.#participant
     if (!participant || participant.isDone) return []
     participant.cancel()
+    this.#leader?.wake()
     return [participant.info]
   }
 
