@@ -4,6 +4,7 @@
  */
 import type { Server } from 'node:http'
 import { setTimeout } from 'node:timers/promises'
+import { ArraySet } from '../../base/array-set.ts'
 import { ACCEPT, type MemorySocket } from '../../worker/memory-socket.ts'
 import { LoopbackPort } from './loopback-port.ts'
 
@@ -28,7 +29,7 @@ interface ListeningServerDeps {
 export class ListeningServer {
   readonly #deps: ListeningServerDeps
   readonly #server: Server & ServerInternals
-  readonly #sockets = new Set<MemorySocket>()
+  readonly #sockets = new ArraySet<MemorySocket>('connections of an application')
   readonly #port: LoopbackPort
   #accepted = 0
   #isEnding = false
@@ -39,7 +40,8 @@ export class ListeningServer {
     this.#server = server as Server & ServerInternals
     this.#port = new LoopbackPort(
       {
-        isInMemory: (socket) => this.#sockets.has(socket as MemorySocket),
+        // An application may be bundled with its own class of these sockets.
+        isInMemory: (socket) => 'untilSent' in socket,
         isClosed: () => this.#isClosed,
       },
       server,
