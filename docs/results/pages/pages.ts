@@ -1,5 +1,5 @@
 /** Pages that people write, with parts between `<!-- generated: NAME -->` and `<!-- end -->` that come from docs/figures. */
-import { existsSync, readFileSync } from 'node:fs'
+import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { BENCHMARKS, CHECKS } from '../../../loadtest/list.ts'
 import type { GeneratedFile } from '../../generated.ts'
@@ -33,7 +33,7 @@ export function figureFiles(folder = join(ROOT, 'docs/figures')): GeneratedFile[
     filled('README.md', { results: [promisesTable(folder)] }),
     filled('docs/results/comparison.md', {
       site: site.table,
-      commands: existsSync(join(folder, 'commands.json')) ? plainTables(folder, 'commands') : [],
+      commands: plainTables(folder, 'commands'),
       peers: peersParts(folder),
       others: otherParts(folder),
     }),
