@@ -209,6 +209,7 @@ await step('a push, a refused push and a rollback', async (t) => {
   t.match(await run('push'), { code: 1, stderr: 'n1, n2, n3: ' })
   await succeeds(t, 'rollback')
   t.match(await get('/hello'), /^hello from/)
+  writeFiles(project, hello('three'))
 })
 
 await step('a push migrates a database', (t) =>
