@@ -77,7 +77,11 @@ export async function playCommand({ project, config, url, third, run, step }: St
     t.equal(await third.run(`stat --format %U /proc/${pid}`), 'aries')
     t.match(await third.run(`cat /proc/${pid}/cgroup`), 'aries-node@n3.service')
     t.match(await third.run(`cat /proc/${pid}/status`), /^NoNewPrivs:\s1$.*^Seccomp:\s2$/ms)
-    t.notMatch(await third.run(`cat /proc/${pid}/environ`), /ARIES_CLUSTER_KEY|PGPASSWORD|NOTIFY_/)
+    const names = await third.run(
+      `cut --zero-terminated --delimiter = --fields 1 /proc/${pid}/environ`,
+    )
+    t.match(names, 'PORT')
+    t.notMatch(names, /ARIES_CLUSTER_KEY|PGPASSWORD|NOTIFY_/)
     const mayWrite = async (folder: string): Promise<boolean> => {
       const asCopy = `nsenter --target ${pid} --mount --wd setpriv --reuid aries --regid aries --clear-groups`
       return (await third.try(`${asCopy} test -w ${folder}`)).code === 0
