@@ -25,6 +25,8 @@ export class Connector {
   readonly #log: Logger
   /** The index of the host of each connection that is open or being made. */
   readonly #hosts = new Map<pg.Client, number>()
+  /** The connections that are being made to the host whose turn it was. */
+  readonly #attempts = new Set<pg.Client>()
   #url: string
   /** The latest valid settings. */
   options: PostgresOptions
@@ -40,10 +42,14 @@ export class Connector {
     this.#url = url
     this.options = parsePostgresUrl(url)
     const settings = (hostIndex = this.hostIndex): pg.ClientConfig => this.#settings(hostIndex)
-    const add = (client: pg.Client, hostIndex = this.hostIndex): void => {
+    const add = (client: pg.Client, hostIndex?: number): void => {
       this.#secure(client as unknown as Internals)
-      this.#hosts.set(client, hostIndex % this.options.urls.length)
+      this.#hosts.set(client, (hostIndex ?? this.hostIndex) % this.options.urls.length)
       client.once('end', () => this.#hosts.delete(client))
+      if (hostIndex !== undefined) return
+      this.#attempts.add(client)
+      const forget = (): void => void this.#attempts.delete(client)
+      client.once('connect', forget).once('end', forget)
     }
     this.Client = class extends pg.Client {
       constructor(config?: pg.ClientConfig, hostIndex?: number) {
@@ -103,6 +109,13 @@ export class Connector {
   destroyAll(except?: pg.Client): void {
     for (const client of this.#hosts.keys()) {
       if (client !== except) client.connection.stream.destroy()
+    }
+  }
+
+  /** Ends the attempts to connect to other hosts than this one, whose machines may be silent. */
+  abandonOtherHosts(hostIndex: number): void {
+    for (const client of this.#attempts) {
+      if (this.hostOf(client) !== hostIndex) client.connection.stream.destroy()
     }
   }
 

@@ -1,21 +1,28 @@
+import { setTimeout as sleep } from 'node:timers/promises'
 import type pg from 'pg'
 import type { Connector } from './connector.ts'
 import { unlessWithheld } from './rights.ts'
 import { SET_ISOLATION } from './settings.ts'
 
-const TICK_MS = 200
-/**
- * Ticks without an answer before the server is checked. Ticks, because a busy process reads its answers late. No failover
- * is quicker, and earlier checks would add connections to a server that is only overloaded.
- */
-const SILENT_TICKS = 7
-/** Further ticks before the other hosts are checked, so that a server that is only slow can say so first. */
-const HEAD_START_TICKS = 2
+/** Waits are counted in ticks, because a busy process reads its answers late. */
+const TICK_MS = 100
+/** A call is late after so many ticks. The other hosts are then watched, which costs the server in use nothing. */
+const LATE_TICKS = 3
+/** Ticks without an answer before the server in use is checked. Earlier checks would add connections to a server that is only overloaded. */
+const SILENT_TICKS = 14
+/** Further ticks before any other primary may take its place, so that a server that is only slow can say so first. */
+const HEAD_START_TICKS = 4
 /** A slow server that is still the primary is spared further connections for this many ticks. */
-const REST_TICKS = 5
+const REST_TICKS = 10
+/** The least ticks between two connections to a host that is watched. */
+const RECONNECT_TICKS = 2
+/** After a failure, the hosts are watched until no call has run for so many ticks. */
+const IDLE_TICKS = 20
 
-/** Ticks between two checks whether a standby was promoted, while a call waits for a server that still answers. */
-const PROMOTION_TICKS = 2
+/** A check repeats its question on the same connection, which costs a server far less than a new one. */
+const QUESTION_PAUSE_MS = 40
+/** Then it ends, because the name of the host may lead to another server by now. */
+const CHECK_MS_MAX = 2_000
 
 const READ_ONLY = "current_setting('transaction_read_only') = 'on' AS read_only"
 /** `started` tells a server from others, also behind one address. */
@@ -63,12 +70,18 @@ interface Call {
   readonly startTick: number
 }
 
+interface Check {
+  readonly end: () => void
+  /** Whether the next answer counts even if the server was not promoted after the one in use. */
+  takesAnyPrimary: boolean
+}
+
 interface PrimarySearchDeps {
   readonly connector: Connector
   /** The server in use. Undefined before the first connection. */
   readonly current: () => Server | undefined
-  /** Whether calls are waiting or failing. */
-  readonly isNeeded: () => boolean
+  /** Whether a call has failed to reach the server, and none has had an answer since. */
+  readonly isLost: () => boolean
   /** Returns false if that server must not be used. */
   readonly onPrimary: (server: Server) => boolean
 }
@@ -80,12 +93,15 @@ interface PrimarySearchDeps {
  */
 export class PrimarySearch {
   readonly #deps: PrimarySearchDeps
-  /** Ends the check that is under way, by the index of its host. */
-  readonly #checks = new Map<number, () => void>()
+  /** The checks that are under way, by the index of their host. */
+  readonly #checks = new Map<number, Check>()
+  /** The tick from which `#watch` may connect again, by the index of the host. */
+  readonly #reconnectTicks = new Map<number, number>()
   /** The running calls, the oldest first. */
   readonly #calls = new Set<Call>()
   #ticks = 0
   #silentTicks = 0
+  #lastCallTick = 0
   #timer: NodeJS.Timeout | undefined
 
   constructor(deps: PrimarySearchDeps) {
@@ -101,6 +117,7 @@ export class PrimarySearch {
 
   onCallEnd(call: Call): void {
     this.#calls.delete(call)
+    this.#lastCallTick = this.#ticks
   }
 
   onAnswer(): void {
@@ -108,64 +125,98 @@ export class PrimarySearch {
   }
 
   checkAll(): void {
-    for (const hostIndex of this.#deps.connector.options.urls.keys()) void this.#check(hostIndex)
+    for (const hostIndex of this.#deps.connector.options.urls.keys()) this.#ask(hostIndex)
   }
 
   stop(): void {
     this.#rest()
-    for (const end of this.#checks.values()) end()
+    for (const { end } of this.#checks.values()) end()
   }
 
   #rest(): void {
     clearInterval(this.#timer)
     this.#timer = undefined
     this.#silentTicks = 0
+    this.#reconnectTicks.clear()
   }
 
   #tick(): void {
     this.#ticks++
     const current = this.#deps.current()
-    if (current === undefined || !this.#deps.isNeeded()) this.#rest()
-    else if (++this.#silentTicks < SILENT_TICKS) this.#checkForPromotion(current)
-    else if (this.#silentTicks === SILENT_TICKS) void this.#check(current.hostIndex)
+    const isLost = this.#deps.isLost()
+    const [oldest] = this.#calls
+    if (current === undefined || (oldest === undefined && !isLost)) {
+      this.#rest()
+      return
+    }
+    const waitedTicks = this.#ticks - (oldest?.startTick ?? this.#ticks)
+    const isFailing =
+      isLost && (oldest !== undefined || this.#ticks - this.#lastCallTick < IDLE_TICKS)
+    for (const hostIndex of this.#deps.connector.options.urls.keys()) {
+      if (isFailing || (waitedTicks >= LATE_TICKS && hostIndex !== current.hostIndex))
+        this.#watch(hostIndex)
+    }
+    if (++this.#silentTicks < SILENT_TICKS) {
+      // The server answers other calls, but its address may lead to another server by now.
+      if (waitedTicks % (SILENT_TICKS + REST_TICKS) === SILENT_TICKS) this.#ask(current.hostIndex)
+    } else if (this.#silentTicks === SILENT_TICKS) this.#ask(current.hostIndex)
     else if (this.#silentTicks === SILENT_TICKS + HEAD_START_TICKS) {
       this.#silentTicks = SILENT_TICKS
       this.checkAll()
     }
   }
 
-  /** The server in use answers, so only a server that was promoted after it may take its place. */
-  #checkForPromotion(current: Server): void {
-    const [oldest] = this.#calls
-    const lateTicks = this.#ticks - (oldest?.startTick ?? this.#ticks) - SILENT_TICKS
-    if (lateTicks < 0) return
-    // Its address may lead to another server by now.
-    if (lateTicks % (SILENT_TICKS + REST_TICKS) === 0) void this.#check(current.hostIndex)
-    if (lateTicks % PROMOTION_TICKS !== 0) return
-    for (const hostIndex of this.#deps.connector.options.urls.keys()) {
-      if (hostIndex === current.hostIndex) continue
-      void this.#check(hostIndex, ({ timeline }) => timeline > current.timeline)
-    }
+  /** Waits for a server that was promoted after the one in use, or for the return of that one. */
+  #watch(hostIndex: number): void {
+    if (this.#checks.has(hostIndex) || this.#ticks < (this.#reconnectTicks.get(hostIndex) ?? 0))
+      return
+    void this.#check(hostIndex, false)
   }
 
-  async #check(hostIndex: number, isWanted?: (server: Server) => boolean): Promise<void> {
-    if (this.#checks.has(hostIndex)) return
-    const { connector, onPrimary } = this.#deps
+  #ask(hostIndex: number): void {
+    const check = this.#checks.get(hostIndex)
+    if (check === undefined) void this.#check(hostIndex, true)
+    else check.takesAnyPrimary = true
+  }
+
+  async #check(hostIndex: number, takesAnyPrimary: boolean): Promise<void> {
+    const { connector } = this.#deps
+    const before = this.#deps.current()
     const { connectTimeoutMs } = connector.options
     const config = { application_name: 'aries-search', query_timeout: connectTimeoutMs }
     const client = new connector.Client(config, hostIndex)
     client.on('error', () => undefined)
-    this.#checks.set(hostIndex, () => client.connection.stream.destroy())
+    const check = { end: () => client.connection.stream.destroy(), takesAnyPrimary }
+    this.#checks.set(hostIndex, check)
+    this.#reconnectTicks.set(hostIndex, this.#ticks + RECONNECT_TICKS)
     try {
       await client.connect()
-      const server = await primaryOf(connector, client)
-      if (isWanted?.(server) === false) return
-      if (onPrimary(server)) this.#silentTicks = -REST_TICKS
+      const endMs = performance.now() + CHECK_MS_MAX
+      while (!(await this.#findsPrimary(client, check))) {
+        if (performance.now() >= endMs) return
+        await sleep(QUESTION_PAUSE_MS)
+      }
+      this.#silentTicks = -REST_TICKS
+      if (this.#deps.current()?.started === before?.started)
+        this.#reconnectTicks.set(hostIndex, this.#ticks + REST_TICKS)
     } catch {
       // The calls report why the store cannot be reached.
     } finally {
       this.#checks.delete(hostIndex)
       void client.end().catch(() => undefined)
     }
+  }
+
+  async #findsPrimary(client: pg.Client, check: Check): Promise<boolean> {
+    const server = await primaryOf(this.#deps.connector, client).catch((error: unknown) => {
+      if (error instanceof NotPrimary) return undefined
+      throw error
+    })
+    const { takesAnyPrimary } = check
+    check.takesAnyPrimary = false
+    if (server === undefined) return false
+    const { hostIndex, timeline } = this.#deps.current() ?? server
+    const isWanted = takesAnyPrimary || server.hostIndex === hostIndex || server.timeline > timeline
+    return isWanted && this.#deps.onPrimary(server)
   }
 }

@@ -1,4 +1,3 @@
-import { setTimeout as sleep } from 'node:timers/promises'
 import pg from 'pg'
 import { AriesError } from '../../../base/errors.ts'
 import type { Logger } from '../../../base/log.ts'
@@ -61,6 +60,8 @@ export class Session {
   readonly #unconfirmed = new WeakSet<pg.ClientBase>()
   readonly #search: PrimarySearch
   readonly #serverChanged: () => void
+  /** Each ends the pause of a call between two attempts. */
+  readonly #pauses = new Set<() => void>()
   #server: Server | undefined
   #formerServer: Server | undefined
   /** A connection has worked. */
@@ -84,7 +85,7 @@ export class Session {
     this.#search = new PrimarySearch({
       connector: deps.connector,
       current: () => this.#server,
-      isNeeded: () => this.#running > 0 || this.#lostAtMs !== undefined,
+      isLost: () => this.#lostAtMs !== undefined,
       onPrimary: (server) => {
         // A primary that was cut off and replaced may return before it has learned of that.
         const { hostIndex, timeline } = this.#server ?? server
@@ -92,6 +93,8 @@ export class Session {
           return false
         if (server.hostIndex !== hostIndex && server.timeline < timeline) return false
         this.#useServer(server)
+        this.#connector.abandonOtherHosts(server.hostIndex)
+        this.#endPauses()
         return true
       },
     })
@@ -146,7 +149,24 @@ export class Session {
     this.#formerServer = before
     this.renew()
     this.#connector.destroyAll(client)
+    this.#endPauses()
     this.#serverChanged()
+  }
+
+  #pause(pauseMs: number): Promise<void> {
+    return new Promise((resolve) => {
+      const end = (): void => {
+        clearTimeout(timer)
+        this.#pauses.delete(end)
+        resolve()
+      }
+      const timer = setTimeout(end, pauseMs)
+      this.#pauses.add(end)
+    })
+  }
+
+  #endPauses(): void {
+    for (const end of this.#pauses) end()
   }
 
   /** See `Store.findPrimary`. */
@@ -250,7 +270,7 @@ export class Session {
         if (performance.now() - sinceMs >= UNREACHABLE_MS_MAX)
           throw this.#error(error, repeated, StoreAway)
       }
-      await sleep(pauseMs * (0.5 + Math.random() / 2))
+      await this.#pause(pauseMs * (0.5 + Math.random() / 2))
     }
   }
 
