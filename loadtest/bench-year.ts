@@ -37,7 +37,7 @@ const PAUSE_MS_MAX = 3_000
 /** A front tries a failback that it has put off at least every five minutes. */
 const FAILBACK_SECONDS_MAX = 330
 const NEEDS =
-  'Needs root and `apt-get install nftables pg-auto-failover-cli postgresql-15-auto-failover`.'
+  'Needs root and `apt-get install nftables iputils-ping pg-auto-failover-cli postgresql-15-auto-failover`.'
 
 interface Options extends RunOptions {
   readonly events?: readonly EventName[]
@@ -161,7 +161,7 @@ async function playAll(options: Options, folder: string, plays: Play[], faults: 
 let hasPlannedFailures = false
 
 async function run(options: Options): Promise<Outcome> {
-  if (process.getuid?.() !== 0 || !['nft', 'pg_autoctl'].every(isInstalled)) {
+  if (process.getuid?.() !== 0 || !['nft', 'ping', 'pg_autoctl'].every(isInstalled)) {
     progress(`error: ${NEEDS}`)
     process.exit(1)
   }

@@ -21,5 +21,6 @@ export function units(): Record<string, string> {
       .replaceAll('%i', 'f1'),
     'aries-front@.service': front,
     'aries-node@.service': packaged('aries-node@.service'),
+    'aries-postgres-watcher.service': packaged('postgres/aries-postgres-watcher.service'),
   }
 }

@@ -61,6 +61,7 @@ export class Cluster {
   /** Follows the guide until its first push has ended. */
   async start(): Promise<void> {
     await this.store.setUp()
+    await this.store.enableWatcher()
     for (const machine of MACHINES) this.setUp(machine)
     await this.#await('/healthz')
     await this.succeed('push')
@@ -181,7 +182,7 @@ export class Cluster {
   /** Leaves only the logs. */
   async stop(): Promise<void> {
     for (const unit of this.#units.values()) unit.cutPower()
-    for (const id of this.store.ids)
+    for (const id of [...this.store.ids, ...(this.store.watcher ? ['watcher'] : [])])
       writeFileSync(join(this.#folder, `postgres-${id}.log`), this.store.log(id))
     this.store.stop()
     await this.machines.stop()

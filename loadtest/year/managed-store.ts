@@ -12,11 +12,12 @@ import {
 } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
-import pg from 'pg'
 import type { Rig } from '../../test/addresses/rig.ts'
+import { MAIN } from '../../test/helpers/aries.ts'
 import { exitOf, signalTree } from '../../test/helpers/exit.ts'
 import { leash } from '../../test/helpers/leash.ts'
 import { until } from '../../test/helpers/until.ts'
+import { Unit } from './unit.ts'
 
 export type StoreRole = 'primary' | 'standby' | 'monitor'
 
@@ -32,7 +33,7 @@ const shipped = (file: string): string =>
 
 export const SET_UP = shipped('set-up.sh')
 const UNIT = shipped('aries-postgres.service').replaceAll('\\\n', ' ')
-const FAILOVER_SQL = /^Environment="(FAILOVER_SQL=.*)"$/m.exec(UNIT)![1]!
+const ANNOUNCE_SQL = /^Environment="(ANNOUNCE_SQL=.*)"$/m.exec(UNIT)![1]!
 const BEFORE_STOP = /^ExecStop=-\/bin\/sh -c '(.*)'$/m.exec(UNIT)![1]!.replaceAll('$$', '$')
 export const FIRST = { monitor: 'f3', primary: 'f1', standby: 'f2' }
 const COMMAND_TIMEOUT_MS = 600_000
@@ -45,12 +46,19 @@ const BOOT = `mount -t tmpfs -o mode=1777 run /run && mkdir -m 1777 /run/postgre
   exec setpriv --reuid postgres --regid postgres --clear-groups "$@"`
 /** Each life of a machine has its own `/run` and shared memory. */
 const AS_POSTGRES = ['unshare', '--mount', '--ipc', 'sh', '-c', BOOT, 'sh']
+/** The user postgres may be unable to read this checkout. */
+const WATCHER_RIGHTS = '+net_raw,+dac_read_search'
+/** Enters the machine of the process `$0` when that process has made its namespaces. */
+const BESIDE_MANAGER = `until [ "$(cat /proc/$0/comm)" = pg_autoctl ]; do sleep 0.05; done &&
+  exec nsenter --target $0 --net --mount --ipc setpriv --reuid postgres --regid postgres --clear-groups \
+    --securebits +no_setuid_fixup --inh-caps ${WATCHER_RIGHTS} --ambient-caps ${WATCHER_RIGHTS} "$@"`
 
 export class ManagedStore {
   readonly url: string
   readonly #rig: Hosts
   readonly #folder = mkdtempSync('/tmp/aries-failover-')
   readonly #managers = new Map<string, ChildProcess>()
+  #watcher: Unit | undefined
 
   constructor(rig: Hosts) {
     this.#rig = rig
@@ -66,6 +74,18 @@ export class ManagedStore {
   /** `script`: the text of `set-up.sh`. */
   async setUp(script = SET_UP): Promise<void> {
     for (const [role, id] of Object.entries(FIRST)) await this.create(id, role, script)
+  }
+
+  /** From now on, the watcher runs whenever the monitor does. Resolves when it judges both links. */
+  async enableWatcher(): Promise<void> {
+    this.#startWatcher()
+    const judgesBoth = async () => (await this.askMonitor('TABLE aries.proven_links')).length === 2
+    await until('the watcher has seen both links in good order', judgesBoth, SETTLED_MS)
+  }
+
+  /** Undefined: the watcher is not enabled. */
+  get watcher(): Unit | undefined {
+    return this.#watcher
   }
 
   /** Sets up one machine, and starts its server. */
@@ -101,7 +121,7 @@ export class ManagedStore {
     execFileSync('find', [join(this.#folder, id), '-mindepth', '1', '-delete'])
   }
 
-  /** The output of `set-up.sh` and `pg_autoctl`. */
+  /** The output of `set-up.sh` and `pg_autoctl` on a machine, or that of the `watcher`. */
   log(id: string): string {
     return readFileSync(this.#logOf(id), 'utf8')
   }
@@ -109,11 +129,13 @@ export class ManagedStore {
   /** As `aries-postgres.service` does. */
   boot(id: string): void {
     this.#managers.set(id, this.#run(id, 'pg_autoctl', 'run'))
+    if (id === FIRST.monitor && this.#watcher) this.#startWatcher()
   }
 
   /** As `aries-postgres.service` does. */
   async shutDown(id: string): Promise<void> {
-    await this.run(id, 'postgres', 'env', FAILOVER_SQL, 'sh', '-c', `${BEFORE_STOP} || true`)
+    if (id === FIRST.monitor) await this.#watcher?.stop()
+    await this.run(id, 'postgres', 'env', ANNOUNCE_SQL, 'sh', '-c', `${BEFORE_STOP} || true`)
     const manager = this.#managers.get(id)!
     this.#managers.delete(id)
     manager.kill('SIGTERM')
@@ -121,6 +143,7 @@ export class ManagedStore {
   }
 
   crash(id: string): void {
+    if (id === FIRST.monitor) this.#watcher?.cutPower()
     const { pid } = this.#managers.get(id)!
     // The manager would otherwise replace its children.
     for (const signal of ['SIGSTOP', 'SIGKILL'] as const) signalTree(pid!, signal)
@@ -145,26 +168,31 @@ export class ManagedStore {
     rmSync(this.#folder, { recursive: true, force: true, maxRetries: 5 })
   }
 
+  /** Runs a query on the monitor as its superuser, also while the monitor's link is bad. */
+  async askMonitor<Row>(query: string): Promise<Row[]> {
+    const asJson = `SELECT coalesce(json_agg(rows), '[]') FROM (${query}) AS rows`
+    const psql = ['psql', '-XwqAt', '-c', asJson, 'pg_auto_failover']
+    return JSON.parse(await this.run(FIRST.monitor, 'postgres', ...psql)) as Row[]
+  }
+
   /** The servers that have reached the state which the monitor wants of them. */
-  async #servers(): Promise<Server[]> {
-    const monitor = new pg.Client({
-      host: this.#rig.hostOf(FIRST.monitor),
-      user: 'autoctl_node',
-      password: PASSWORDS.FAILOVER_PASSWORD,
-      database: 'pg_auto_failover',
-      ssl: { rejectUnauthorized: false },
-      connectionTimeoutMillis: 2_000,
-    }).on('error', () => {})
-    await monitor.connect()
-    try {
-      const { rows } = await monitor.query<Server>(
-        `SELECT nodehost AS host, goalstate::text AS state FROM pgautofailover.node
-          WHERE reportedstate = goalstate AND health = 1`,
-      )
-      return rows
-    } finally {
-      await monitor.end()
-    }
+  #servers(): Promise<Server[]> {
+    return this.askMonitor(
+      `SELECT nodehost AS host, goalstate AS state FROM pgautofailover.node
+        WHERE reportedstate = goalstate AND health = 1 AND reportedpgisrunning`,
+    )
+  }
+
+  /** As `aries-postgres-watcher.service` does. */
+  #startWatcher(): void {
+    const { pid } = this.#managers.get(FIRST.monitor)!
+    this.#watcher = new Unit({
+      command: ['sh', '-c', BESIDE_MANAGER, `${pid}`, process.execPath, MAIN, 'watch-postgres'],
+      cwd: '/',
+      env: { PATH, HOME: join(this.#folder, FIRST.monitor) },
+      logFile: this.#logOf('watcher'),
+    })
+    this.#watcher.start()
   }
 
   #logOf(id: string): string {
@@ -175,6 +203,7 @@ export class ManagedStore {
     const file = join(this.#folder, 'set-up.sh')
     writeFileSync(file, script)
     chmodSync(file, 0o755)
+    writeFileSync(join(this.#folder, 'monitor.sql'), shipped('monitor.sql'))
     return [file, role, this.#rig.hostOf(id), this.#rig.hostOf(FIRST.monitor)]
   }
 

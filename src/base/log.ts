@@ -6,7 +6,7 @@ export type { Logger }
 
 /** The process that writes a log line, such as `front f1`. Child loggers add `component`. */
 export interface LogIdentity {
-  readonly role: 'front' | 'node' | 'keeper' | 'relay' | 'pool' | 'host' | 'dev' | 'cli'
+  readonly role: 'front' | 'node' | 'keeper' | 'relay' | 'pool' | 'host' | 'dev' | 'cli' | 'watcher'
   readonly id: string
 }
 

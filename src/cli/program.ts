@@ -186,6 +186,12 @@ Runs one front in the foreground. It prints the address of its admin API, for \`
 the other commands. For more than one route, use a configuration: docs/guides/load-balancing.md.`)
     .example('aries proxy :8080 http://127.0.0.1:3000 http://127.0.0.1:3001')
     .runs(async () => (await frontCode(() => import('./members/proxy.ts'))).proxy)
+  command(program, 'watch-postgres', 'take out a server of PostgreSQL whose link makes writes late')
+    .notes(`
+Runs in the foreground, as the user postgres, on the monitor's machine of the shipped set-up. It needs
+\`ping\`, and no configuration. The unit aries-postgres-watcher runs it: docs/reference/postgresql.md.`)
+    .example('aries watch-postgres')
+    .runs(async () => (await import('../watcher/watcher.ts')).watchPostgres)
 }
 
 /** Imports a command that runs a front. The threads of the front load their code at the same time. */

@@ -10,7 +10,8 @@ import { until } from '../helpers/until.ts'
 
 const PACKAGES = {
   bookworm: 'logrotate needrestart sudo curl bash-completion zsh',
-  'bookworm-postgres': 'postgresql-15 pg-auto-failover-cli postgresql-15-auto-failover',
+  'bookworm-postgres':
+    'postgresql-15 pg-auto-failover-cli postgresql-15-auto-failover iputils-ping',
 }
 const PACKAGES_OF_ALL = 'systemd-sysv dbus libatomic1 openssl'
 const CGROUPS = '/sys/fs/cgroup'

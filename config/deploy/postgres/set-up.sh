@@ -1,7 +1,7 @@
 #!/bin/bash
 # Sets up one of three machines for PostgreSQL with synchronous replication and automatic failover (pg_auto_failover).
 # Run it as the user postgres: see docs/reference/postgresql.md#automatic-failover.
-# On a machine that is set up already, it closes the logins without a password, and keeps the data, the passwords and the roles of the machines.
+# On a machine that is set up already, it brings the set-up up to date while the server runs, and keeps the data, the passwords and the roles of the machines.
 set -euo pipefail
 # pg_autoctl can exit with 0 after Ctrl-C, and the script would go on.
 trap 'exit 130' INT
@@ -20,6 +20,8 @@ unset PGHOST PGHOSTADDR PGPORT PGUSER PGPASSWORD PGDATABASE PGSERVICE
 [ -w "${XDG_RUNTIME_DIR:-}" ] || unset XDG_RUNTIME_DIR
 PATH=$(printf '%s\n' /usr/lib/postgresql/*/bin | sort -V | tail -n 1):$PATH
 unfinished=$HOME/aries.unfinished
+# A server that is not running takes an empty line for the end of a statement.
+monitor_sql=$(grep -v '^$' "$(dirname "$(readlink -f "$0")")/monitor.sql")
 cd "$HOME"
 umask 077
 monitor_url="postgres://autoctl_node@$monitor/pg_auto_failover?sslmode=require"
@@ -27,7 +29,7 @@ monitor_url="postgres://autoctl_node@$monitor/pg_auto_failover?sslmode=require"
 # The log and pg_stat_statements would keep the statements, with their passwords.
 sql_while_stopped() {
   postgres --single -c exit_on_error=on -c log_statement=none -c log_min_error_statement=panic -c pg_stat_statements.track=none \
-    "${1:-postgres}" >/dev/null
+    "${@:-postgres}" >/dev/null
 }
 sql() { psql --no-psqlrc --no-password --quiet --tuples-only --no-align --set ON_ERROR_STOP=on --command "$1" "${2:-postgres}"; }
 
@@ -42,7 +44,23 @@ else
 fi
 
 # A standby that is promoted while it tries to reach a silent primary first sleeps for this time. The default is 5 s, as long as calls wait.
-quick_promotion="ALTER SYSTEM SET wal_retrieve_retry_interval = '500ms'"
+quick_promotion="ALTER SYSTEM SET wal_retrieve_retry_interval = '200ms'"
+
+# The watcher times writes as this role, which has no rights. It shares the password of the servers, which is copied as a hash.
+watcher_role="DO \$\$ BEGIN IF to_regrole('aries_watcher') IS NULL THEN CREATE ROLE aries_watcher; END IF; \
+  EXECUTE format('ALTER ROLE aries_watcher LOGIN PASSWORD %L', (SELECT rolpassword FROM pg_authid WHERE rolname = 'pgautofailover_replicator')); END \$\$"
+
+admit_watcher() {
+  local rule='hostssl postgres aries_watcher samenet scram-sha-256'
+  grep -qxF "$rule" "$PGDATA/pg_hba.conf" || echo "$rule" >>"$PGDATA/pg_hba.conf"
+}
+
+give_watcher_password() {
+  sed -i -E -e '/^\*:\*:\*:aries_watcher:/d' -e '/^\*:\*:\*:pgautofailover_replicator:/{p;s/pgautofailover_replicator/aries_watcher/}' .pgpass
+}
+
+# The log that the primary keeps for an absent standby may take half of the free space. An operator's own limit stays.
+log_limit() { echo "ALTER SYSTEM SET max_slot_wal_keep_size = '$(($(df --block-size=1M --output=avail "$PGDATA" | tail -n 1) / 2))MB'"; }
 
 # The first rule that matches counts, and pg_autoctl only appends rules.
 require_passwords() {
@@ -88,6 +106,8 @@ create() {
   if [ "$role" = monitor ]; then
     pg_autoctl create monitor "${options[@]}"
     sql_while_stopped <<<"ALTER ROLE autoctl_node PASSWORD '$FAILOVER_PASSWORD'"
+    sql_while_stopped -j pg_auto_failover <<<"$monitor_sql"
+    give_watcher_password
     # In milliseconds. A primary that is silent for about 3 s is replaced, even if it was only slow.
     cat >>"$PGDATA/postgresql.conf" <<END
 pgautofailover.health_check_period = 500
@@ -105,19 +125,22 @@ END
     sql_while_stopped <<END
 $health_check_role
 $quick_promotion
+$(log_limit)
 ALTER ROLE pgautofailover_replicator PASSWORD '$FAILOVER_PASSWORD'
+$watcher_role
 DO 'BEGIN IF to_regrole(''aries'') IS NULL THEN CREATE ROLE aries; END IF; END'
 ALTER ROLE aries LOGIN PASSWORD '$STORE_PASSWORD'
 END
     sql_while_stopped aries </dev/null 2>/dev/null || sql_while_stopped <<<'CREATE DATABASE aries OWNER aries'
     echo 'hostssl aries aries samenet scram-sha-256' >>"$PGDATA/pg_hba.conf"
+    admit_watcher
   fi
   require_passwords
   rm "$unfinished"
 }
 
 # Primary and standby may have changed places since the first run, so this asks the server what it is.
-close_existing() {
+update_existing() {
   local kind is_standby
   kind=$(pg_autoctl config get pg_autoctl.role)
   require_passwords
@@ -125,19 +148,25 @@ close_existing() {
   # New rules do not end the sessions that the old rules have let in.
   sql "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE pid <> pg_backend_pid()
     AND (client_port = -1 OR client_addr IN ('127.0.0.1', '::1') OR usename = 'pgautofailover_monitor')" >/dev/null
-  if [ "$kind" != monitor ]; then
+  if [ "$kind" = monitor ]; then
+    sql "SET client_min_messages = warning; $monitor_sql" pg_auto_failover
+    give_watcher_password
+  else
     sql "$quick_promotion"
+    [ "$(sql 'SHOW max_slot_wal_keep_size')" != -1 ] || sql "$(log_limit)"
+    admit_watcher
     pg_ctl reload --silent
   fi
   is_standby=$(sql 'SELECT pg_is_in_recovery()')
   if [ "$is_standby" = t ]; then
-    echo 'This standby is closed when the script has run on the primary, too.'
+    echo 'This standby is up to date when the script has run on the primary, too.'
   elif [ "$kind" = monitor ]; then
-    echo 'This monitor is closed.'
+    echo 'This monitor is up to date.'
   else
     sql "$health_check_role"
-    echo 'This primary is closed.'
+    sql "$watcher_role"
+    echo 'This primary is up to date.'
   fi
 }
 
-if [ -e "$PGDATA" ] && [ ! -e "$unfinished" ]; then close_existing; else create; fi
+if [ -e "$PGDATA" ] && [ ! -e "$unfinished" ]; then update_existing; else create; fi
