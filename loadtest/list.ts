@@ -64,6 +64,11 @@ export const BENCHMARKS: readonly (Program & { readonly minutes: number })[] = [
 export const CHECKS: readonly Program[] = [
   { name: 'chaos', file: 'chaos.ts', about: 'breaks real processes at random' },
   {
+    name: 'store-chaos',
+    file: 'store-chaos.ts',
+    about: "breaks two of PostgreSQL's machines at a time (root)",
+  },
+  {
     name: 'soak',
     file: 'soak.ts',
     about:

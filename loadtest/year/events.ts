@@ -13,14 +13,13 @@ import {
 } from '../../test/helpers/bad-links.ts'
 import { until } from '../../test/helpers/until.ts'
 import { type Cluster, GUEST, membersOn, WITH_FRONT } from './cluster.ts'
-import type { StoreRole } from './managed-store.ts'
+import { ROLES, type StoreRole } from './managed-store.ts'
 import type { EventName } from './year.ts'
 
 const CALM_MS = 20_000
 /** A machine that reboots is off for so long. */
 const OFF_MS = 10_000
 const LEAVE_TIMEOUT_MS = 180_000
-const ROLES: readonly StoreRole[] = ['primary', 'standby', 'monitor']
 
 /** Resolves with a repair if the event is a fault that lasts until then. */
 type Act = (cluster: Cluster, random: Random) => Promise<unknown>
@@ -89,7 +88,7 @@ async function joinAndLeave(cluster: Cluster): Promise<void> {
   await until('the fourth node has left', hasLeft, LEAVE_TIMEOUT_MS)
 }
 
-async function backUp(cluster: Cluster): Promise<void> {
+export async function backUp(cluster: Cluster): Promise<void> {
   const primary = await cluster.machineOf('primary')
   const dump = 'pg_dump --format=custom --file="$HOME/aries.dump" aries'
   await cluster.store.run(primary, 'postgres', 'sh', '-c', dump)
@@ -113,16 +112,20 @@ const children = (wanted: string) => (status: NodeStatusInfo[]) =>
     processes.filter(({ role }) => role === wanted).map(({ pid }) => pid),
   )
 
-async function cutPower(cluster: Cluster, machine: string): Promise<Repair> {
+export async function cutPower(cluster: Cluster, machine: string): Promise<Repair> {
   cluster.cutPower(machine)
   return async () => cluster.boot(machine)
 }
 
-const SICKNESSES: Record<string, (index: number, file: string) => Promise<Repair>> = {
+export const BAD_LINKS: Record<string, (index: number) => Promise<Repair>> = {
   'large packets vanish': (index) => dropLargePackets(index),
   'packets take 200 ms': (index) => delayPackets(index, 200),
   'a fifth of the packets is lost': (index) => losePackets(index, 20),
   'the link is down for 2 s of 7': (index) => flapLink(index, 2_000),
+}
+
+const SICKNESSES: Record<string, (index: number, file: string) => Promise<Repair>> = {
+  ...BAD_LINKS,
   async 'a file is missing'(_, file) {
     rmSync(file)
     return async () => writeFileSync(file, '')

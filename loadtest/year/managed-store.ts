@@ -19,7 +19,8 @@ import { leash } from '../../test/helpers/leash.ts'
 import { until } from '../../test/helpers/until.ts'
 import { Unit } from './unit.ts'
 
-export type StoreRole = 'primary' | 'standby' | 'monitor'
+export const ROLES = ['primary', 'standby', 'monitor'] as const
+export type StoreRole = (typeof ROLES)[number]
 
 type Hosts = Pick<Rig, 'ids' | 'machines' | 'indexOf' | 'hostOf'>
 
@@ -55,6 +56,8 @@ const BESIDE_MANAGER = `until [ "$(cat /proc/$0/comm)" = pg_autoctl ]; do sleep 
 
 export class ManagedStore {
   readonly url: string
+  /** Of the data servers. */
+  readonly hosts: readonly string[]
   readonly #rig: Hosts
   readonly #folder = mkdtempSync('/tmp/aries-failover-')
   readonly #managers = new Map<string, ChildProcess>()
@@ -62,8 +65,8 @@ export class ManagedStore {
 
   constructor(rig: Hosts) {
     this.#rig = rig
-    const hosts = [FIRST.primary, FIRST.standby].map((id) => rig.hostOf(id)).join()
-    this.url = `postgres://aries:${PASSWORDS.STORE_PASSWORD}@${hosts}/aries?target_session_attrs=read-write&sslmode=require`
+    this.hosts = [FIRST.primary, FIRST.standby].map((id) => rig.hostOf(id))
+    this.url = `postgres://aries:${PASSWORDS.STORE_PASSWORD}@${this.hosts.join()}/aries?target_session_attrs=read-write&sslmode=require`
   }
 
   /** The machines that run. */
