@@ -8,6 +8,7 @@ import { bindOf, portsOf } from '../config/text/places.ts'
 import { ForcedOut } from '../gossip/forced-out.ts'
 import type { KnownMember } from '../gossip/types.ts'
 import { listKeys } from '../host/calls/key-lists.ts'
+import { STARVED_STRETCH } from '../placement/limits.ts'
 import type { StoreTrouble } from '../store/store.ts'
 import { delayOf } from '../wire/copies.ts'
 import type { SlowTurns } from '../wire/slow-turns.ts'
@@ -95,6 +96,9 @@ export function nodeParts(
     unreportedWorkers,
     doubtOf: (id, name, workers) =>
       member.sickWatch.checkup.doubtOf(id, world.clock.nowMs(), name, workers),
+    // To a node that is starved of CPU time, any path seems slow, and only moves help its workers.
+    isPathSlow: (id): boolean =>
+      load.stretch < STARVED_STRETCH && member.sickWatch.checkup.isPathSlow(id),
     onlyWarns: () => config().sickMembers === 'warn',
     clock: world.clock,
   })

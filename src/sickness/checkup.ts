@@ -14,13 +14,16 @@ import { PARTNERS_MAX, Probes } from './probes.ts'
 import { addressed } from './receivers.ts'
 import type { Report, Room } from './report.ts'
 import { isAway, isNeeded, type Other, obstacleOf } from './room.ts'
-import { COMMITS, type Outcome } from './sampler.ts'
+import type { Outcome } from './sampler.ts'
+import { SlowStore } from './slow-store.ts'
 import { isComputing, Lateness, LateOthers, STARVED_WORDS } from './starvation.ts'
 import { type Evidence, ROUND_MS, Verdict } from './verdict.ts'
 import { evidenceOfNode, NodeWork, OwnWork, slownessOfNode, vote } from './witnesses.ts'
 
 /** From this score on, the member probes others. */
 const SUSPICIOUS_SCORE = 0.8
+/** A round counts as so much bad work if the node's own network is bad, and any of its recent work has suffered. */
+const SLOW_PROBE_EXCESS = 0.5
 /** The weight of a round in the mean of the cores that the member's work uses. */
 const WORK_WEIGHT = 0.2
 /** The first work of a node is slow on any machine: its code is not compiled yet, and it has no connections. */
@@ -76,6 +79,7 @@ export class Checkup {
   readonly #others: Others
   readonly #handover: Handover
   readonly #doubt = new OwnDoubt()
+  readonly #slowStore = new SlowStore()
   #round = 0
   #cores = 0
   #obstacle: string | undefined
@@ -110,6 +114,7 @@ export class Checkup {
     if (this.#others.isRemote(from)) this.#cutOffs.onHeard(nowMs)
     if (report.findsStarved) this.#accusedMs = nowMs
     this.#others.hear(from, report, nowMs)
+    this.#slowStore.hear(from, report, nowMs)
   }
 
   /**
@@ -141,14 +146,16 @@ export class Checkup {
     )
     // A late round takes all that has arrived since the one before.
     this.#others.set(others, Math.min(nowMs - FRESH_MS, this.#lateness.beforeMs - ROUND_MS))
-    const isOutage = this.#others.isOutage(nowMs)
-    const condition = isOutage ? { ...given, isExcused: true, movable: 0 } : given
     const probeable = this.#others.probeableByPlace()
     const partners = [...probeable.values()].slice(0, PARTNERS_MAX)
     const places = new Set(probeable.keys())
     // Probes are also slow if their partners lack CPU time.
     const isImplicated = this.#probes.implicate(places) && !this.#lateOthers.isCommon
     this.#own.endRound(nowMs, isImplicated || this.sickness !== undefined)
+    const mayBeOwnLink = this.#paths.hasSlowProbes || this.#paths.areSeveralSlow
+    const isStoreSlow = this.#slowStore.explains(this.#own.commits, nowMs) && !mayBeOwnLink
+    const isOutage = this.#others.isOutage(nowMs)
+    const condition = isOutage || isStoreSlow ? { ...given, isExcused: true, movable: 0 } : given
     if (condition.isExcused || this.sickness === 'out') this.#own.endStreaks()
     this.#nodes.endRound(nowMs, (node) => this.#others.get(node)?.sickness === 'out')
     this.#probes.endRound(nowMs)
@@ -163,7 +170,7 @@ export class Checkup {
     // The slow first work of a node that joins stays in its figures for a while, but not in its score.
     const counts =
       this.#verdict.score > 0 && !condition.isExcused && condition.mustStay === undefined
-    const slowness = this.#isCold(nowMs) ? undefined : slownessOfNode(own, ofFronts)
+    const slowness = this.#isCold(nowMs) || isStoreSlow ? undefined : slownessOfNode(own, ofFronts)
     const { doubt: reason, workers = 0 } = condition
     const hasNewWork = this.#own.isWorking
     this.#doubt.round({ evidence, own, slowness, reason, workers, hasNewWork, counts }, nowMs)
@@ -222,6 +229,11 @@ export class Checkup {
       : this.#others.doubtOf(id, nowMs, className, workers)
   }
 
+  /** Whether a move to that node would take a path whose probes are slow, whichever end is at fault. */
+  isPathSlow(id: string): boolean {
+    return this.#paths.isSlow(id)
+  }
+
   /** Whether a peer has just said that it is probably sick. A node then tests the store, which may be away for all. */
   hasSuspectPeer(nowMs: number): boolean {
     return this.#others.hasSuspectPeer(nowMs)
@@ -234,7 +246,7 @@ export class Checkup {
 
   /** The median of the node's commits in the last seconds. Undefined: there were none. */
   get commitMs(): number | undefined {
-    return this.#own.typicalMsOf(COMMITS)
+    return this.#own.commits?.typicalMs
   }
 
   // Steps of a round.
@@ -258,10 +270,14 @@ export class Checkup {
     nowMs: number,
   ): Evidence {
     const evidence = evidenceOfNode(own, vote(ofFronts))
-    if (!this.#paths.isOwnNetworkBad || evidence.level === 'clear') return evidence
+    if (!this.#paths.isOwnNetworkBad) return evidence
     if (this.#others.hasPeerWithSlowProbes(nowMs) || this.#lateOthers.isCommon) return evidence
     const accusation = [...ofFronts, ...own.values()].find(({ level }) => level !== 'well')
-    return accusation ? { ...evidence, level: 'clear', words: accusation.words } : evidence
+    if (accusation === undefined) return evidence
+    // Bad work may be too rare to raise the score, all the more as a node in doubt gets no new workers.
+    const excess = Math.max(evidence.excess ?? 0, SLOW_PROBE_EXCESS)
+    const { words } = evidence.level === 'clear' ? evidence : accusation
+    return { level: 'clear', excess, words }
   }
 
   #watchLateOthers({ isDrained, onlyWarns }: Condition, nowMs: number): string[] {

@@ -202,6 +202,11 @@ function slownessOf(
   }
 }
 
+/** Whether more of the work is bad than is allowed beside peers that are quick and never fail. */
+export function isOftenLate({ rounds }: Figures): boolean {
+  return badShare(rounds, LATE_MS_MIN) > ALLOWED_SHARE_MIN
+}
+
 /** The most severe one. Undefined: there is none. */
 export function worstOf(findings: readonly (Finding | undefined)[]): Finding | undefined {
   const rank = ({ level }: Finding): number => ['well', 'worse', 'clear'].indexOf(level)

@@ -13,6 +13,9 @@ const SILENT_MS = 4_000
 /** Between nodes, a probe must take this many times as long as the quickest probe on its path, which may just be long. */
 const SLOWER_FACTOR = 2
 
+/** So many slow probes to one machine are no accident. */
+const REPEATED_MIN = 2
+
 /** What the member knows in this round. */
 export interface PathRound {
   /** The nodes on other machines for a node, and all nodes for a front. */
@@ -27,7 +30,7 @@ export interface PathRound {
 export class Paths {
   /** The evidence for each node to which only the path from this member is bad. */
   readonly bad = new Map<string, { readonly words: string; readonly atMs: number }>()
-  /** Of a node: the paths to the machines of three nodes, or of both others, have become slow and stay so. */
+  /** Of a node: the paths to the machines of three nodes, or of both others, have been slow for some time, and the last probe was slow. */
   isOwnNetworkBad = false
   /** See `Report.hasSlowProbes`. */
   hasSlowProbes = false
@@ -50,6 +53,16 @@ export class Paths {
     this.#probes.add(probe)
   }
 
+  /** Whether recent probes to more than one machine were slow, which the bad link of one other machine does not explain. */
+  get areSeveralSlow(): boolean {
+    return new Set(this.#probes.slow.map(({ place }) => place)).size > 1
+  }
+
+  /** Holds long before the path is named, and also if all paths are slow. */
+  isSlow(id: string): boolean {
+    return this.bad.has(id) || this.#probes.slowTo(id).length >= REPEATED_MIN
+  }
+
   /** Returns the nodes whose paths are worth further probes. */
   round(round: PathRound, nowMs: number): Other[] {
     const hosts = new Set(round.nodes.map(({ host }) => host))
@@ -69,11 +82,15 @@ export class Paths {
       const words = this.#evidenceOf(id, round)
       if (words !== undefined) this.bad.set(id, { words, atMs: nowMs })
     }
+    // A link that loses packets lets some probes through, so the slow ones need not come in a row.
     const slowHosts = new Set(
-      nodes.map(({ host }) => host).filter((host) => areLasting(this.#probes.slowInRowAt(host))),
+      nodes
+        .map(({ host }) => host)
+        .filter((host) => this.#probes.slowAt(host).length >= REPEATED_MIN),
     )
+    const areAllSlow = slowHosts.size > 1 && slowHosts.size >= Math.min(PARTNERS_MAX, hosts.size)
     this.isOwnNetworkBad =
-      isImplicated && slowHosts.size > 1 && slowHosts.size >= Math.min(PARTNERS_MAX, hosts.size)
+      isImplicated && areAllSlow && areLasting(this.#probes.slow) && this.#probes.isLastSlow
     this.hasSlowProbes = isImplicated && this.#role === 'node'
     const isOwnFault = isImplicated || (round.isSick && this.#role === 'front')
     for (const [id, { atMs }] of this.bad) {

@@ -40,7 +40,7 @@ export class Probes {
 
   /** Whether probes to three of `places` are slow, or to all of them. A machine that has died or is sick is not among them. */
   implicate(places: ReadonlySet<string>): boolean {
-    const slow = this.#probes.filter(isSlow)
+    const { slow } = this
     const slowPlaces = new Set(slow.map(({ place }) => place).filter((place) => places.has(place)))
     const isFrequent = slow.length >= SLOW_SHARE_MIN * this.#probes.length
     return slow.length > 0 && isFrequent && slowPlaces.size >= Math.min(PARTNERS_MAX, places.size)
@@ -51,10 +51,17 @@ export class Probes {
     return this.#probes.filter((each) => each.id === id && isSlow(each))
   }
 
-  /** The slow probes to a machine since its last quick probe. */
-  slowInRowAt(place: string): readonly Probe[] {
-    const probes = this.#probes.filter((each) => each.place === place)
-    return probes.slice(probes.findLastIndex((each) => !isSlow(each)) + 1)
+  slowAt(place: string): readonly Probe[] {
+    return this.slow.filter((each) => each.place === place)
+  }
+
+  /** The oldest first. */
+  get slow(): readonly Probe[] {
+    return this.#probes.filter(isSlow)
+  }
+
+  get isLastSlow(): boolean {
+    return this.#probes.slice(-1).some(isSlow)
   }
 
   isPathSlow(id: string): boolean {

@@ -74,9 +74,10 @@ export class OwnWork {
     return events.some(({ result }) => result === 'done') ? 'served' : 'unserved'
   }
 
-  typicalMsOf(name: string): number | undefined {
-    const window = this.#windows.byName.get(name)
-    return window?.isEmpty === false ? window.figures.typicalMs : undefined
+  /** Undefined: there were none in the last seconds. */
+  get commits(): Figures | undefined {
+    const window = this.#windows.byName.get(COMMITS)
+    return window?.isEmpty === false ? window.figures : undefined
   }
 
   get report(): NonNullable<Report['figures']> {

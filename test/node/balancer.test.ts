@@ -31,6 +31,7 @@ interface Situation {
   /** The load of the other node. */
   readonly other?: (second: number) => Partial<LoadVector>
   readonly isOtherSuspect?: (second: number, className?: string) => boolean
+  readonly isPathSlow?: boolean
   readonly isPinnedToOther?: boolean
   /** The other node is in doubt once it has so many workers. Moves succeed then. */
   readonly otherWorkersMax?: number
@@ -77,6 +78,7 @@ async function movesOf(situation: Situation = {}): Promise<number[]> {
       if (workers >= (situation.otherWorkersMax ?? Number.POSITIVE_INFINITY)) return 'it is slow'
       return isOtherSuspect?.(second(), className) ? 'it may be sick' : undefined
     },
+    isPathSlow: () => situation.isPathSlow === true,
     onlyWarns: () => false,
     clock,
   } as never)
@@ -126,6 +128,7 @@ t.test('the pause after a failed move doubles', async (t) => {
 for (const [when, situation] of Object.entries({
   'while the store is in trouble': { isStoreFit: false },
   'during a trial': { onlyUshers: true },
+  'over a slow path': { isPathSlow: true },
   'to a doubtful node': { isOtherSuspect: () => true },
 })) {
   t.test(`workers move ${when} only if memory is short`, async (t) => {

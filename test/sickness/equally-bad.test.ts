@@ -79,6 +79,16 @@ t.test('the only node that writes during an outage of the store is not sick', as
   }
 })
 
+t.test('late commits count against no node while they hit one node after another', async (t) => {
+  const [quick, late] = [{ commitMs: 2 }, { commitMs: 3_000 }]
+  const pass = cluster()
+  pass(10, quick, quick)
+  pass(3, quick, late)
+  pass(12, quick, quick)
+  t.same(pass(10, late, quick), [])
+  t.same(pass(30, late, quick), ['gives up', 'out', 'sick'], 'then only this node has had them')
+})
+
 t.test('the only node with work is not starved if its idle peers are as late', async (t) => {
   t.same(cluster()(20, { isSlow: true }, { isSlow: true }), [])
   t.same(cluster()(20, { isSlow: true }, {}), ['out', 'starved'])

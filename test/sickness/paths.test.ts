@@ -31,6 +31,7 @@ interface Trouble {
 function play({ probeMs, storeMs, view, isAccused, isCommon }: Trouble) {
   const checkup = new Checkup({ id: 'n1', role: 'node', host: 'n1' })
   const nodes = new Set<string>()
+  const avoided = new Set<string>()
   let wasSick = false
   for (let nowMs = 0; nowMs < 60_000; nowMs += ROUND_MS) {
     const sinceMs = nowMs - 20_000
@@ -48,9 +49,10 @@ function play({ probeMs, storeMs, view, isAccused, isCommon }: Trouble) {
     const { probe } = checkup.round(others, CONDITION, nowMs)
     if (probe) checkup.probed(probe, probeMs(probe, sinceMs), nowMs, storeMs?.(probe, sinceMs))
     for (const id of checkup.badPaths.keys()) nodes.add(id)
+    for (const { id } of others) if (checkup.isPathSlow(id)) avoided.add(id)
     wasSick ||= checkup.sickness !== undefined
   }
-  return { nodes: [...nodes], wasSick }
+  return { nodes: [...nodes], avoided: [...avoided], wasSick }
 }
 
 const named = (trouble: Trouble): string[] => play(trouble).nodes
@@ -86,6 +88,8 @@ t.test('little bad work makes a node sick only if all its paths have become slow
   const getsSick = (probeMs: Trouble['probeMs']) => play({ probeMs, isAccused: true }).wasSick
   const toAll = (forMs: number) => (_: string, ms: number) => (ms >= 0 && ms < forMs ? 800 : 1)
   t.ok(getsSick(toAll(60_000)))
+  const lossy = (_: string, ms: number) => (ms >= 0 && (ms / ROUND_MS) % 5 < 3 ? LOST : 1)
+  t.ok(getsSick(lossy), 'some probes get through')
   t.notOk(play({ probeMs: toAll(60_000) }).wasSick, 'probes alone do not accuse')
   t.notOk(getsSick(toAll(8_000)), 'a stall')
   t.notOk(play({ probeMs: toAll(60_000), isAccused: true, isCommon: true }).wasSick, 'all are slow')
@@ -94,4 +98,13 @@ t.test('little bad work makes a node sick only if all its paths have become slow
     getsSick(() => 800),
     'a node that is far away',
   )
+})
+
+t.test('rebalancing avoids a path from its second slow probe on', async (t) => {
+  const avoided = (count: number): string[] =>
+    play({ probeMs: (id, sinceMs) => (id === 'n5' && sinceMs >= 0 && count-- > 0 ? LOST : 1) })
+      .avoided
+  t.same(avoided(1), [])
+  t.same(avoided(2), ['n5'])
+  t.same(play({ probeMs: () => 800 }).avoided, [], 'paths that are only long')
 })

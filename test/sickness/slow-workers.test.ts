@@ -32,6 +32,7 @@ function run(seconds: number, plan: Plan, workersMax = 24) {
     unreportedWorkers: { count: () => 0 },
     doubtOf: (node: string, name: string, count: number) =>
       checkups.get('n1')!.doubtOf(node, nowMs, name, count),
+    isPathSlow: () => false,
     onlyWarns: () => false,
     clock: { nowMs: () => nowMs },
   } as never)

@@ -1,10 +1,14 @@
 import t from 'tap'
+import { median } from '../../src/sickness/figures.ts'
 import {
   healthyArea,
   hoursArea,
   runBadPath,
+  runLossyOrders,
   runQuietSite,
   runSmallSite,
+  runStoreFailover,
+  runStoreFault,
   sicknessArea,
 } from '../simulator/sickness-area.ts'
 
@@ -51,4 +55,25 @@ t.test('a bad path between two nodes is named, but no path of a sick node', asyn
     t.same([...runBadPath(1, link, 1).keys()], ['n1 n2'], JSON.stringify(link))
   }
   t.same([...runBadPath(1, { delayMs: 400 }).keys()], [])
+})
+
+t.test('no other node is blamed for the bad link of the machine of the store', async (t) => {
+  for (const kind of ['loss', 'mtu'] as const) {
+    for (let seed = 1; seed <= 5; seed++)
+      t.notOk(runStoreFault(seed, kind).isNamed, `${kind} ${seed}`)
+  }
+})
+
+t.test('the node of that machine leaves soon after the store has failed over', async (t) => {
+  for (const kind of ['loss', 'delay', 'mtu', 'flap'] as const) {
+    const seconds = [1, 2, 3, 4, 5].map((seed) => runStoreFailover(seed, kind))
+    t.ok(median(seconds) <= 25, `${kind}: after ${seconds.join(', ')} s`)
+  }
+})
+
+t.test('a node that loses a fifth of its packets leaves, if each order has a worker', async (t) => {
+  for (let seed = 1; seed <= 5; seed++) {
+    const seconds = runLossyOrders(seed, 3)
+    t.ok(seconds <= 40, `after ${seconds.toFixed(0)} s`)
+  }
 })

@@ -13,6 +13,7 @@ const EPISODE_MS = 300_000
 const EPISODES = 12
 const WARM_MS = 12_000
 const FAULT_MS = 30_000
+const FAILOVER_MS = 4_000
 /** Long enough for a relapse, also if the probes prolong the first pause. */
 const LONG_FAULT_MS = 170_000
 /** The third pause, prolonged by probes that fail, and the probation. */
@@ -142,6 +143,72 @@ export function runQuietSite(seed: number, perSecond: number): number {
   begin(run, machine!, 'disk')
   run.pass(LONG_FAULT_MS, () => run.members.nodes[0]!.checkup.sickness === 'out')
   return secondsUntil(run, machine!, 'out')
+}
+
+/**
+ * The machine of the store's primary has the fault. Mostly it also has members, which alone reach the store without that
+ * link. Returns whether a node of another machine has become sick, and whether one has left.
+ */
+export function runStoreFault(seed: number, kind: FaultKind) {
+  const draw = new Draw(seededRandom(seed))
+  const drawn = drawSituation(draw, 6, 3)
+  const hasMembers = draw.chance(0.75)
+  const [first] = drawn.machines
+  const more = { ...first!, hasNode: hasMembers, hasFront: hasMembers && draw.chance(0.5) }
+  const run = new Run(draw, { ...drawn, machines: [...drawn.machines, more] })
+  const { machines, network } = run.members
+  const primary = machines.at(-1)!
+  const size = draw.scale(FAULTS[kind].sizes[0], FAULTS[kind].sizes[1])
+  network.store = { primary, ...(draw.chance(0.5) && { standby: machines[0]! }) }
+  run.pass(WARM_MS)
+  const repair = begin(run, primary, kind, size)
+  run.pass(FAULT_MS)
+  repair()
+  run.pass(WARM_MS)
+  const blamed = run.changes.filter(
+    ({ member }) => member.role === 'node' && member.machine !== primary,
+  )
+  return {
+    isNamed: blamed.length > 0,
+    hasLeft: blamed.some(({ sickness }) => sickness === 'out'),
+  }
+}
+
+/** The first machine of three has the fault and the store, which fails over. Returns the seconds until its node leaves. */
+export function runStoreFailover(seed: number, kind: FaultKind): number {
+  const draw = new Draw(seededRandom(seed))
+  const run = new Run(draw, { ...SMALL_SITE, perSecond: draw.scale(6, 120), patienceMs: 30_000 })
+  const { machines, nodes, network } = run.members
+  const [primary, standby] = [machines[0]!, machines[1]!]
+  const size = draw.scale(FAULTS[kind].sizes[0], FAULTS[kind].sizes[1])
+  network.store = { primary, standby }
+  run.pass(WARM_MS)
+  begin(run, primary, kind, size)
+  run.pass(FAILOVER_MS)
+  network.store = { primary: standby }
+  run.pass(2 * FAULT_MS, () => nodes[0]!.checkup.sickness === 'out')
+  return (run.clock.nowMs() - WARM_MS) / 1_000
+}
+
+/**
+ * Each of two requests a second creates a worker. One machine loses a fifth of its packets, and has a node but no front.
+ * Returns the seconds until that node leaves.
+ */
+export function runLossyOrders(seed: number, nodes: number): number {
+  const [[plan], [room]] = [SMALL_SITE.machines, SMALL_SITE.classes]
+  const run = new Run(new Draw(seededRandom(seed)), {
+    ...SMALL_SITE,
+    machines: Array.from({ length: nodes }, (_, i) => ({ ...plan!, hasFront: i < 2 })),
+    classes: [{ ...room!, name: 'order', keys: 0, isCreated: true, writeShare: 1 }],
+    perSecond: 2,
+    addresses: 2,
+    patienceMs: 30_000,
+  })
+  const { machine, checkup } = run.members.nodes.at(-1)!
+  run.pass(WARM_MS)
+  begin(run, machine, 'loss', 20)
+  run.pass(LONG_FAULT_MS, () => checkup.sickness === 'out')
+  return Math.min(LONG_FAULT_MS / 1_000, secondsUntil(run, machine, 'out'))
 }
 
 /** One machine of three has the fault. Returns the figures of `SeedResult.times`. */

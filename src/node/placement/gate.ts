@@ -32,6 +32,8 @@ interface GateDeps {
     className: string | undefined,
     workers: number,
   ) => string | undefined
+  /** See `Checkup.isPathSlow`. */
+  readonly isPathSlow: (node: string) => boolean
   /** Whether `sickMembers` is `warn`. */
   readonly onlyWarns: () => boolean
   readonly clock: Clock
@@ -50,6 +52,9 @@ export class Gate {
     const closed = this.#whyClosed(node)
     if (closed !== undefined) return { grade: 'closed', why: closed }
     if (this.#isSick(node)) return { grade: 'sick', why: 'sick' }
+    // Only a move takes the path from this node. A new worker may well run there.
+    if (isForBalance && this.#deps.isPathSlow(node))
+      return { grade: 'doubtful', why: 'in doubt: probes to it are slow' }
     const doubt =
       isForBalance || !this.#deps.onlyWarns() ? this.#doubtOf(node, className) : undefined
     return doubt === undefined ? GOOD : { grade: 'doubtful', why: `in doubt: ${doubt}` }

@@ -6,7 +6,7 @@ import { decodeReport, encodeReport } from '../../../src/sickness/report.ts'
 import { isAway, type Other } from '../../../src/sickness/room.ts'
 import { Sampler } from '../../../src/sickness/sampler.ts'
 import { ROUND_MS } from '../../../src/sickness/verdict.ts'
-import { Machine, Network, STORE } from './network.ts'
+import { Machine, Network } from './network.ts'
 import type { Draw, Situation } from './situation.ts'
 
 /** Gossip declares a member dead after this silence. */
@@ -242,9 +242,7 @@ export class Members {
     let ms = network.probeMs(machine, to.machine, nowMs)
     if (to.deadSinceMs !== undefined) ms = Number.POSITIVE_INFINITY
     const storeMs =
-      role === 'node' && checkup.sickness === 'out'
-        ? network.arrival(STORE, machine, network.arrival(machine, STORE, nowMs)) - nowMs
-        : 0
+      role === 'node' && checkup.sickness === 'out' ? network.written(machine, nowMs) - nowMs : 0
     this.#clock.after(Math.min(Math.max(ms, storeMs), 1_000), () =>
       checkup.probed(to.id, ms, this.#clock.nowMs(), storeMs),
     )

@@ -41,6 +41,10 @@ export class Machine {
 }
 
 export class Network {
+  /** The store runs there, and has a synchronous standby if there is a machine for that. */
+  store: { readonly primary: Machine | typeof STORE; readonly standby?: Machine } = {
+    primary: STORE,
+  }
   readonly #draw: Draw
 
   constructor(draw: Draw) {
@@ -65,7 +69,19 @@ export class Network {
     return Math.max(lastMs + wayMs, stoppedUntilMs(to))
   }
 
-  /** The same for a datagram, which is not sent again. */
+  /** When a node has the answer to a write, for which the store itself needs `storeMs`. */
+  written(by: Machine, atMs: number, storeMs = 0, isLarge = false): number {
+    const { primary, standby = primary } = this.store
+    const appliedMs = this.arrival(by, primary, atMs, isLarge) + storeMs
+    const copiedMs = this.arrival(
+      standby,
+      primary,
+      this.arrival(primary, standby, appliedMs, isLarge),
+    )
+    return this.arrival(primary, by, copiedMs)
+  }
+
+  /** The same as `arrival` for a datagram, which is not sent again. */
   datagram(from: Machine, to: Machine, atMs: number): number {
     if (from === to) return atMs
     const link = badLink(from, to)

@@ -15,6 +15,8 @@ export interface ClassPlan {
   readonly name: string
   /** 0: a task. */
   readonly keys: number
+  /** Each request creates a worker, as for an order. Then `keys` is 0. */
+  readonly isCreated?: boolean
   /** Of all requests. */
   readonly weight: number
   /** 1: all keys are used alike. Above that, the first keys get most requests. */

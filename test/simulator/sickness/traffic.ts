@@ -2,7 +2,7 @@
 import type { VirtualClock } from '../../../src/base/virtual-clock.ts'
 import { COMMITS, type Sampler, type Work } from '../../../src/sickness/sampler.ts'
 import type { Member, Members, Movable } from './members.ts'
-import { CLIENTS, STORE } from './network.ts'
+import { CLIENTS } from './network.ts'
 import type { ClassPlan, Draw, Situation } from './situation.ts'
 
 /** A request that takes longer is late for its client. */
@@ -62,6 +62,7 @@ export class Traffic {
   /** Of each node: the end of the transaction that is under way, and of the one after it. */
   readonly #commits = new Map<Member, [number, number]>()
   readonly #avoidedUntilMs = new Map<string, number>()
+  #created = 0
 
   constructor(deps: { clock: VirtualClock; draw: Draw; members: Members }, situation: Situation) {
     const { members } = deps
@@ -110,8 +111,10 @@ export class Traffic {
     const plan = this.#anyClass()
     const address = draw.whole(0, this.#addresses.length - 1)
     const front = this.#addresses[address]!.owner
-    const key = this.chooseKey(plan, Math.floor(plan.keys * draw.random.next() ** plan.skew))
-    const worker = this.#workers.get(plan)![key]
+    const key = plan.isCreated
+      ? ++this.#created
+      : this.chooseKey(plan, Math.floor(plan.keys * draw.random.next() ** plan.skew))
+    const worker = plan.isCreated ? this.#create(nowMs) : this.#workers.get(plan)![key]
     const node = worker?.owner ?? this.#nodeForTask(front, nowMs)
     const isLarge = draw.chance(LARGE_SHARE)
     const sentMs = network.arrival(CLIENTS, front.machine, nowMs, isLarge)
@@ -140,6 +143,14 @@ export class Traffic {
     return served.hasFailed
       ? Infinity
       : network.arrival(front.machine, CLIENTS, answeredMs, isLarge)
+  }
+
+  /** A node that is in doubt of itself takes no new worker. */
+  #create(nowMs: number): Worker | undefined {
+    const open = this.#members.open('node')
+    const good = open.filter(({ id, checkup }) => checkup.doubtOf(id, nowMs) === undefined)
+    const owner = this.#members.choose(good.length > 0 ? good : open)
+    return owner && { owner, sinceMs: nowMs, freeMs: 0 }
   }
 
   #anyClass(): ClassPlan {
@@ -178,14 +189,15 @@ export class Traffic {
     const cpuMs = draw.around(plan.cpuMs)
     node.workMs += cpuMs
     node.busyUntilMs = Math.max(node.busyUntilMs, nowMs) + cpuMs / node.capacity
-    const fromMs = Math.max(atMs, queuedMs)
+    const openMs = plan.isCreated ? this.#members.network.written(node.machine, atMs) : atMs
+    const fromMs = Math.max(Math.min(openMs, atMs + COMMIT_MS_MAX), queuedMs)
     const waitMs = failsAfterMs ?? request.waitMs + draw.around(plan.waitMs)
     const untilMs = fromMs + cpuMs / Math.min(machine.speed, node.capacity) + waitMs
     const turn = { fromMs, untilMs, hasFailed: request.fails || failsAfterMs !== undefined }
     if (!worker) return turn
     const writes = draw.chance(plan.writeShare)
     if (waitsForWorker && writes) worker.freeMs = Math.max(queuedMs, nowMs) + untilMs - fromMs
-    if (fromMs - worker.sinceMs >= COLD_MS) {
+    if (!plan.isCreated && fromMs - worker.sinceMs >= COLD_MS) {
       this.#sample(node.sampler('turns'), { kind: `turns of ${plan.name}`, unit: key }, turn)
     }
     if (!writes || turn.hasFailed) return turn
@@ -201,8 +213,8 @@ export class Traffic {
     const [firstMs, nextMs] = this.#commits.get(node) ?? [0, 0]
     const beginMs = firstMs > nowMs ? firstMs : Math.max(nowMs, nextMs)
     const storeMs = this.#draw.around(this.#situation.commitMs) + commitMs
-    const appliedMs = network.arrival(node.machine, STORE, beginMs, isLarge) + storeMs
-    const ownMs = Math.min(network.arrival(STORE, node.machine, appliedMs), beginMs + COMMIT_MS_MAX)
+    const writtenMs = network.written(node.machine, beginMs, storeMs, isLarge)
+    const ownMs = Math.min(writtenMs, beginMs + COMMIT_MS_MAX)
     const endMs = firstMs > nowMs && nextMs > firstMs && !isLarge ? nextMs : Math.max(ownMs, nextMs)
     this.#commits.set(node, [beginMs > nowMs ? beginMs : endMs, endMs])
     return { fromMs, untilMs: fromMs + endMs - nowMs, hasFailed: endMs - beginMs >= COMMIT_MS_MAX }

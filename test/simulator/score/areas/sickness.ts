@@ -1,5 +1,12 @@
 import { FAULTS, type FaultKind } from '../../sickness/faults.ts'
-import { healthyArea, runFault, sicknessArea } from '../../sickness-area.ts'
+import {
+  healthyArea,
+  runFault,
+  runLossyOrders,
+  runStoreFailover,
+  runStoreFault,
+  sicknessArea,
+} from '../../sickness-area.ts'
 import type { Scores, Situation } from '../situation.ts'
 
 export const situations: readonly Situation[] = [
@@ -16,6 +23,20 @@ export const situations: readonly Situation[] = [
       }
     },
   })),
+  ...(['loss', 'delay', 'mtu', 'flap'] as const).map((kind) => ({
+    name: `${kind} at the machine of the store`,
+    run(seed: number): Scores {
+      const { isNamed, hasLeft } = runStoreFault(seed, kind)
+      return {
+        shares: { 'no other node is named': Number(!isNamed), 'the others stay': Number(!hasLeft) },
+        costs: { 'seconds until it leaves if the store fails over': runStoreFailover(seed, kind) },
+      }
+    },
+  })),
+  {
+    name: 'loss, with a worker for each order',
+    run: (seed) => ({ costs: { 'seconds until it leaves': runLossyOrders(seed, 3 + (seed % 3)) } }),
+  },
   {
     name: 'healthy cluster',
     seedsFactor: 5,
