@@ -46,6 +46,15 @@ groups:
           description: >-
             Most often its disk or its quota is full. Changes of workers get 503 ARIES_E_STORE until it has
             room again. `aries status` shows the reason.
+      # A short absence, as in a handover, is no reason to call anybody.
+      - alert: AriesStoreHasOneCopy
+        expr: max by (job) (aries_node_store_standby_missing_seconds) > 60
+        labels: { severity: warning }
+        annotations:
+          summary: "The store of {{ $labels.job }} has had no synchronous standby for {{ $value | humanizeDuration }}"
+          description: >-
+            New writes are certain to be only on the primary's disk. Bring the standby back, or see
+            "When the store has one copy" in docs/reference/stores.md.
       # The dead have no metrics. Who was a node tells the last day, who is alive `up` and the others.
       - alert: AriesAllNodesDown
         expr: |

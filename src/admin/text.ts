@@ -122,7 +122,10 @@ export function stateOf(member: ClusterMember): string {
 export function notesOf(
   cluster: Pick<ClusterInfo, 'notes'> & Partial<Pick<ClusterInfo, 'members'>>,
   statuses: readonly (StoreSpeed &
-    Pick<NodeStatusInfo, 'id' | 'notes' | 'limits' | 'storeOutage' | 'codeWarnings'>)[],
+    Pick<
+      NodeStatusInfo,
+      'id' | 'notes' | 'limits' | 'storeOutage' | 'storeStandbyMissingSinceMs' | 'codeWarnings'
+    >)[],
 ): string[] {
   const own = cluster.notes.filter((note) => !statuses.some(({ notes }) => notes.includes(note)))
   const ofMembers = statuses.flatMap(({ id, notes, codeWarnings = [], limits = [] }) =>
@@ -131,6 +134,7 @@ export function notesOf(
   const sick = (cluster.members ?? []).flatMap(sicknessWarnings)
   return [
     ...outageWarnings(statuses),
+    ...oneCopyWarnings(statuses),
     ...slowStoreWarnings(statuses),
     ...sick,
     ...own,
@@ -171,6 +175,17 @@ function outageWarnings(statuses: readonly Pick<NodeStatusInfo, 'id' | 'storeOut
       return `the store has been away for ${time}: workers on ${ids} ${WORKERS_IN_OUTAGE[workers]}; tasks and upstreams are served; check the store and the network to it`
     },
   )
+}
+
+function oneCopyWarnings(
+  statuses: readonly Pick<NodeStatusInfo, 'storeStandbyMissingSinceMs'>[],
+): string[] {
+  const timesMs = statuses.flatMap(({ storeStandbyMissingSinceMs: sinceMs }) => sinceMs ?? [])
+  if (timesMs.length === 0) return []
+  const since = new Date(Math.min(...timesMs)).toISOString().slice(0, 19).replace('T', ' ')
+  return [
+    `the store has had no synchronous standby since ${since} UTC: new writes are certain to be only on the primary's disk; bring the standby back, or see "When the store has one copy" in docs/reference/stores.md`,
+  ]
 }
 
 type StoreSpeed = Pick<NodeStatusInfo, 'commitMs' | 'oldSnapshot'>

@@ -42,6 +42,7 @@ type OwnStatus = Pick<
   | 'latencyTargets'
   | 'commitMs'
   | 'oldSnapshot'
+  | 'storeStandbyMissingSinceMs'
   | 'codeWarnings'
 > & {
   readonly notes: Notes

@@ -22,6 +22,11 @@ function restartsOf({ processes }: NodeFigures, role: string): number {
   return processes.reduce((sum, each) => sum + (each.role === role ? each.restarts : 0), 0)
 }
 
+/** At least 1 while it is missing, also if the clock of the store is ahead. */
+function standbyMissingSeconds({ storeStandbyMissingSinceMs: sinceMs }: NodeFigures): number {
+  return sinceMs === undefined ? 0 : Math.max(1, Math.round((Date.now() - sinceMs) / 1_000))
+}
+
 /** The cumulative buckets of a Prometheus histogram. */
 function commitBuckets({ commits }: NodeFigures): Samples {
   let sum = 0
@@ -39,6 +44,11 @@ export const NODE_METRICS: MetricTable<NodeFigures> = [
     'aries_node_store_refusing',
     '1 while the store takes no new data from the node, for example because its disk is full.',
     (f) => (f.isStoreRefusing ? 1 : 0),
+  ),
+  gauge(
+    'aries_node_store_standby_missing_seconds',
+    'For how long PostgreSQL has been without its synchronous standby. 0 while it has one, or if it never had one.',
+    standbyMissingSeconds,
   ),
   gauge(
     'aries_node_workers',

@@ -264,7 +264,7 @@ export class Node {
     const minority = admission.minorityNote()
     const otherStore = waitsFor === undefined ? this.#deps.storeCheck?.note : undefined
     const { commitMs } = this.#deps.member.sickWatch.checkup
-    const { oldSnapshot } = this.#deps.store
+    const { oldSnapshot, standbyMissingSinceMs } = this.#deps.store
     const hasOtherMap = admission.otherMapNote() !== undefined
     return this.#deps.member.status({
       ready:
@@ -306,6 +306,9 @@ export class Node {
       ...(admission.draining && this.#isDrainedForRestart && { isDrainedForRestart: true }),
       ...(commitMs !== undefined && { commitMs }),
       ...(oldSnapshot && { oldSnapshot }),
+      ...(standbyMissingSinceMs !== undefined && {
+        storeStandbyMissingSinceMs: standbyMissingSinceMs,
+      }),
       ...(codeWarnings.length > 0 && { codeWarnings }),
       ...(lease.trouble !== undefined && { storeOutage: this.#parts.outage.status }),
       ...(deploy.waiting !== undefined && { waitingDeploy: deploy.waiting }),
@@ -360,6 +363,7 @@ export class Node {
     return {
       ready,
       isStoreRefusing: writeTest.refusal !== undefined,
+      storeStandbyMissingSinceMs: this.#deps.store.standbyMissingSinceMs,
       processes,
       workers: open.count,
       moves: mover.counts,

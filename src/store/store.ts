@@ -260,6 +260,8 @@ export interface Store extends JobStore {
   // The following exist only for database servers.
   /** Up to a few seconds late. Only a process that has registered a node keeps it current. */
   readonly oldSnapshot?: OldSnapshot | undefined
+  /** Since when a store that has had a synchronous standby has none, by the server's wall clock. As current as `oldSnapshot`. */
+  readonly standbyMissingSinceMs?: number | undefined
   /**
    * Whether an old snapshot keeps so many of this process's commits for the worker that further ones can be slow. False with
    * only one connection, where a transaction of their own would delay the other workers even more.

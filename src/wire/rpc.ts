@@ -452,6 +452,8 @@ export interface NodeStatusInfo {
     readonly transactions: number
     readonly ageMs?: number | undefined
   }
+  /** Of a node: since when PostgreSQL, which has had a synchronous standby, has none, in milliseconds since 1970. */
+  readonly storeStandbyMissingSinceMs?: number
   /** Of a node that the store does not answer: for how long, and whether its workers still answer reads. */
   readonly storeOutage?: {
     readonly ageMs: number

@@ -53,6 +53,7 @@ import { unlessWithheld } from './rights.ts'
 import { type Row, Session, type Statement, UNREACHABLE_MS_MAX } from './session.ts'
 import { BEGIN } from './settings.ts'
 import { SnapshotWatch } from './snapshot-watch.ts'
+import { StandbyWatch } from './standby-watch.ts'
 import { CONNECTIONS_KEPT } from './url.ts'
 
 /** Channel for evictions. The payload is the id of the node. */
@@ -135,7 +136,7 @@ class NodeWatch {
 
 const CLAIMS_MAX = 1_000
 const OWNERS_MAX = 1_000
-const SNAPSHOT_CHECK_MS = 5_000
+const SERVER_CHECK_MS = 5_000
 
 const NOW_MS = '(extract(epoch FROM clock_timestamp()) * 1000)::bigint'
 /** Waits for running commits and claims of the node, and blocks new ones. */
@@ -250,7 +251,8 @@ export class PostgresStore implements Store {
   readonly #loads: Loads
   readonly #snapshots: SnapshotWatch
   readonly #renumbering: Renumbering
-  #snapshotTimer: NodeJS.Timeout | undefined
+  readonly #standby: StandbyWatch
+  #checkTimer: NodeJS.Timeout | undefined
   readonly #monitor = new StoreMonitor(this)
   /** 0 before the first connection. */
   id = 0
@@ -284,6 +286,11 @@ export class PostgresStore implements Store {
     this.#loads = new Loads(session)
     this.#snapshots = new SnapshotWatch({ session, log: deps.log })
     this.#renumbering = new Renumbering({ snapshots: this.#snapshots, log: deps.log })
+    this.#standby = new StandbyWatch({ session, log: deps.log })
+  }
+
+  get standbyMissingSinceMs(): number | undefined {
+    return this.#standby.missingSinceMs
   }
 
   get oldSnapshot(): OldSnapshot | undefined {
@@ -380,18 +387,21 @@ export class PostgresStore implements Store {
     checkNode(node)
     checkCount('leaseMs', leaseMs)
     this.#monitor.forget()
-    // Hosts check only while they commit, so the node tidies up after them.
-    this.#snapshotTimer ??= setInterval(
-      () => void this.#snapshots.check('restore'),
-      SNAPSHOT_CHECK_MS,
-    ).unref()
-    return this.#session.use(async (client) => {
+    this.#checkTimer ??= setInterval(() => {
+      // Hosts check only while they commit, so the node tidies up after them.
+      void this.#snapshots.check('restore')
+      void this.#standby.check()
+    }, SERVER_CHECK_MS).unref()
+    const incarnation = await this.#session.use(async (client) => {
       await client.query(BEGIN)
       await client.query({ text: LOCKED, values: [node] })
       const { rows } = await client.query<Row>({ ...REGISTER, values: [node, leaseMs] })
       await client.query('COMMIT')
       return Number(rows[0]?.['incarnation'])
     })
+    // A node that has just started must not hide a missing standby.
+    void this.#standby.check()
+    return incarnation
   }
 
   async renew(node: string, incarnation: Incarnation, leaseMs: number): Promise<boolean> {
@@ -543,7 +553,7 @@ export class PostgresStore implements Store {
 
   async #close(): Promise<void> {
     this.#monitor.stop()
-    clearInterval(this.#snapshotTimer)
+    clearInterval(this.#checkTimer)
     const groups = [this.#claims, this.#owners, this.#loads]
     await Promise.all(groups.map((group) => group.close()))
     await Promise.all(Array.from(this.#watches, (watch) => watch.stop()))
