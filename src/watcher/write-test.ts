@@ -1,5 +1,8 @@
 /** Finds out how long writes take now, on one connection to the primary. */
+import { readFile } from 'node:fs/promises'
 import { Socket } from 'node:net'
+import { homedir } from 'node:os'
+import { join } from 'node:path'
 import pg from 'pg'
 
 /** Between writes, the connection is checked at this pace, and opened again after a failure. */
@@ -24,6 +27,7 @@ export class WriteTest {
       host,
       port,
       user: 'aries_watcher',
+      password: passwordOfServers,
       database: 'postgres',
       application_name: 'aries-watcher',
       // The certificates of set-up.sh are self-signed.
@@ -80,4 +84,12 @@ export class WriteTest {
     }
     this.#isRunning = false
   }
+}
+
+/** `set-up.sh` gives the watcher's role the password that the servers use among themselves. */
+async function passwordOfServers(): Promise<string> {
+  const file = join(homedir(), '.pgpass')
+  const [, password] = /:pgautofailover_replicator:(.+)$/m.exec(await readFile(file, 'utf8')) ?? []
+  if (password === undefined) throw new Error(`${file} has no line for pgautofailover_replicator`)
+  return password
 }

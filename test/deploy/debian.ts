@@ -5,6 +5,7 @@ import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync } 
 import { tmpdir } from 'node:os'
 import { basename, join } from 'node:path'
 import type { Outcome } from '../helpers/aries.ts'
+import { signalTree } from '../helpers/exit.ts'
 import { leash } from '../helpers/leash.ts'
 import { until } from '../helpers/until.ts'
 
@@ -104,6 +105,16 @@ export class Debian {
     if (nspawn?.kill()) await once(nspawn, 'exit')
     const groups = this.#cgroups.filter((group) => existsSync(group))
     if (groups.length > 0) execFileSync('find', [...groups, '-depth', '-type', 'd', '-delete'])
+  }
+
+  /** Ends all processes at once. */
+  async cutPower(): Promise<void> {
+    const init = Number(this.#init)
+    signalTree(init, 'SIGSTOP')
+    // The kernel ends all processes of a PID namespace with the first, and nspawn waits for that.
+    process.kill(init, 'SIGKILL')
+    await once(this.#nspawn!, 'exit')
+    await this.halt()
   }
 
   /** The arguments with which `nsenter` runs the script that follows them, until the next boot. */

@@ -33,6 +33,7 @@ const LOGINS = {
     'user=postgres replication=true',
     'user=pgautofailover_replicator dbname=postgres',
     'user=aries dbname=aries',
+    'user=aries_watcher dbname=postgres',
     ...CLOSED_TO_HEALTH_CHECK.map((name) => `user=pgautofailover_monitor dbname=${name}`),
   ],
   monitor: ['postgres', 'autoctl', 'autoctl_node'].map(
@@ -156,7 +157,7 @@ t.test('a new installation', { skip, timeout }, async (t) => {
   )
 
   const lost = await crashPrimary(t)
-  t.equal(await asAries(RETRY_INTERVAL), '500ms', 'a promotion does not sleep for long')
+  t.equal(await asAries(RETRY_INTERVAL), '200ms', 'a promotion does not sleep for long')
   const name = await psql(
     monitor,
     'postgres',
@@ -207,7 +208,7 @@ t.test(
     await store.setUpAgain()
     store.boot(await crashPrimary(t))
     await store.machineOf('standby')
-    t.equal(await asAries(RETRY_INTERVAL), '500ms', 'a promotion does not sleep for long')
+    t.equal(await asAries(RETRY_INTERVAL), '200ms', 'a promotion does not sleep for long')
     t.same(await openLogins(), [], 'nobody gets in after a third run and a failover')
   },
 )

@@ -1,13 +1,14 @@
 /**
  * `npm run test:reboot`: three Debians under real systemd, set up as the manual says, each with a node and a server of
  * `config/deploy/postgres/`. Two of them have fronts that share an address. One machine after another is rebooted while
- * clients write. It takes a few minutes.
+ * clients write, and the standby loses its power while it is out. It takes a few minutes.
  */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import t, { type Test } from 'tap'
+import { dropLargePackets } from '../helpers/bad-links.ts'
 import { inOwnNetwork, Machines } from '../helpers/machines.ts'
 import { until } from '../helpers/until.ts'
 import { writeFiles } from '../helpers/write-files.ts'
@@ -117,6 +118,26 @@ async function reboot(i: number): Promise<void> {
   await debians[i]!.boot()
 }
 
+/** Without its members, the machine's trouble can reach clients only through the store. */
+async function stopMembers(i: number): Promise<void> {
+  await debians[i]!.run(`systemctl stop aries-front@f${i + 1} aries-node@n${i + 1}`)
+}
+
+async function cutPower(i: number): Promise<void> {
+  machines.cut(i)
+  await debians[i]!.cutPower()
+  machines.mend(i)
+  await debians[i]!.boot()
+}
+
+/** Waits until the watcher's last words on a machine have this text. */
+function watcherSays(i: number, words: string): Promise<void> {
+  const last = `journalctl --boot --unit aries-postgres-watcher | grep -F '(${hosts[i]})' | tail -n 1`
+  return until(`the watcher says "${words}"`, async () =>
+    (await debians[MONITOR]!.run(last)).includes(words),
+  )
+}
+
 /** Each key has one client, so each response must be the last one plus one. */
 async function failsNoRequest(t: Test, action: () => Promise<unknown>): Promise<void> {
   const failures: string[] = []
@@ -180,6 +201,8 @@ for (const [role, i] of ROLES) {
     cp aries-postgres.service /etc/systemd/system/
     systemctl enable --now aries-postgres`)
 }
+await debians[MONITOR]!.run(`cp ${SET_UP}/aries-postgres-watcher.service /etc/systemd/system/
+  systemctl enable --now aries-postgres-watcher`)
 await primary()
 await Promise.all(
   debians.map((debian, i) => {
@@ -203,12 +226,26 @@ const EVENTS: Record<string, (ofPrimary: number) => Promise<unknown>> = {
   },
   "a reboot of the standby's machine": (i) => reboot(1 - i),
   "a reboot of the monitor's machine": () => reboot(MONITOR),
+  'a power cut of the standby that the watcher has taken out': async (i) => {
+    await stopMembers(1 - i)
+    const repair = await dropLargePackets(1 - i)
+    await watcherSays(1 - i, 'is taken out')
+    await cutPower(1 - i)
+    await repair()
+  },
+  'a power cut of the standby in maintenance': async (i) => {
+    await stopMembers(1 - i)
+    await debians[1 - i]!.run(`${PG_AUTOCTL} enable maintenance`)
+    await cutPower(1 - i)
+    await debians[1 - i]!.run(`${PG_AUTOCTL} disable maintenance`)
+  },
 }
 for (const [name, event] of Object.entries(EVENTS)) {
   await t.test(`${name} fails no request`, { timeout: 600_000 }, async (t) => {
     t.teardown(async () => t.passing() || console.error(await logs()))
     await spreadWorkers()
     const ofPrimary = await primary()
+    for (const i of [0, 1]) await watcherSays(i, 'is good')
     await failsNoRequest(t, () => event(ofPrimary))
   })
 }

@@ -36,6 +36,15 @@ export function dropLargePackets(machine: number): Promise<Repair> {
   return drop(machine, `meta length > ${SMALL_PACKET_BYTES_MAX}`)
 }
 
+/** Nothing that the machine sends gets to the address. */
+export function cutPath(machine: number, address: string): Promise<Repair> {
+  return drop(machine, `ip daddr ${address}`)
+}
+
+export function dropPings(machine: number): Promise<Repair> {
+  return drop(machine, 'ip protocol icmp')
+}
+
 /** In each direction. Needs `/dev/net/tun` and node:ffi. */
 export async function delayPackets(machine: number, delayMs: number): Promise<Repair> {
   const [cable, near, far, joint] = ['cable', 'near', 'far', 'joint'].map((name) => name + machine)

@@ -55,10 +55,6 @@ admit_watcher() {
   grep -qxF "$rule" "$PGDATA/pg_hba.conf" || echo "$rule" >>"$PGDATA/pg_hba.conf"
 }
 
-give_watcher_password() {
-  sed -i -E -e '/^\*:\*:\*:aries_watcher:/d' -e '/^\*:\*:\*:pgautofailover_replicator:/{p;s/pgautofailover_replicator/aries_watcher/}' .pgpass
-}
-
 # The log that the primary keeps for an absent standby may take half of the free space. An operator's own limit stays.
 log_limit() { echo "ALTER SYSTEM SET max_slot_wal_keep_size = '$(($(df --block-size=1M --output=avail "$PGDATA" | tail -n 1) / 2))MB'"; }
 
@@ -107,7 +103,6 @@ create() {
     pg_autoctl create monitor "${options[@]}"
     sql_while_stopped <<<"ALTER ROLE autoctl_node PASSWORD '$FAILOVER_PASSWORD'"
     sql_while_stopped -j pg_auto_failover <<<"$monitor_sql"
-    give_watcher_password
     # In milliseconds. A primary that is silent for about 3 s is replaced, even if it was only slow.
     cat >>"$PGDATA/postgresql.conf" <<END
 pgautofailover.health_check_period = 500
@@ -150,7 +145,6 @@ update_existing() {
     AND (client_port = -1 OR client_addr IN ('127.0.0.1', '::1') OR usename = 'pgautofailover_monitor')" >/dev/null
   if [ "$kind" = monitor ]; then
     sql "SET client_min_messages = warning; $monitor_sql" pg_auto_failover
-    give_watcher_password
   else
     sql "$quick_promotion"
     [ "$(sql 'SHOW max_slot_wal_keep_size')" != -1 ] || sql "$(log_limit)"
