@@ -232,7 +232,13 @@ export class ManagedStore {
     ]
     const env = this.#envOf(id)
     const log = openSync(this.#logOf(id), 'a')
-    const child = spawn(program!, args, { cwd: home, env, stdio: ['ignore', log, log] })
+    // When a stop takes long, pg_autoctl signals its whole process group.
+    const child = spawn(program!, args, {
+      cwd: home,
+      env,
+      stdio: ['ignore', log, log],
+      detached: true,
+    })
     closeSync(log)
     leash(child)
     return child

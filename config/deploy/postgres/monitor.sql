@@ -99,7 +99,8 @@ BEGIN
   IF own.goalstate IN ('secondary', 'catchingup') AND other.goalstate IN ('primary', 'wait_primary') THEN
     -- The hold outlasts the stop. After the next start, the server returns as any standby does.
     PERFORM aries.hold(own.nodeid, '3 s', '3 s');
-    RETURN other.goalstate = 'wait_primary' AND other.reportedstate = 'wait_primary';
+    -- pg_autoctl restarts a standby that leaves, and a stop in the middle of that would hang for seconds.
+    RETURN (other.goalstate, other.reportedstate, own.reportedstate) = ('wait_primary', 'wait_primary', 'catchingup');
   ELSIF own.goalstate IN ('primary', 'wait_primary') AND other.goalstate = 'secondary' AND other.replicationquorum AND other.candidatepriority > 0 THEN
     RETURN aries.take_out(own.nodeid, '0 s', '0 s');
   END IF;
