@@ -22,8 +22,6 @@ import { evidenceOfNode, NodeWork, OwnWork, slownessOfNode, vote } from './witne
 
 /** From this score on, the member probes others. */
 const SUSPICIOUS_SCORE = 0.8
-/** A round counts as so much bad work if the node's own network is bad, and any of its recent work has suffered. */
-const SLOW_PROBE_EXCESS = 0.5
 /** The weight of a round in the mean of the cores that the member's work uses. */
 const WORK_WEIGHT = 0.2
 /** The first work of a node is slow on any machine: its code is not compiled yet, and it has no connections. */
@@ -83,6 +81,8 @@ export class Checkup {
   #round = 0
   #cores = 0
   #obstacle: string | undefined
+  /** Of a node: the last finding against it since its probes to several machines became slow. */
+  #accusation: Finding | undefined
   #firstWorkMs: number | undefined
   /** When another member last found this one starved. */
   #accusedMs = Number.NEGATIVE_INFINITY
@@ -270,12 +270,16 @@ export class Checkup {
     nowMs: number,
   ): Evidence {
     const evidence = evidenceOfNode(own, vote(ofFronts))
-    if (!this.#paths.isOwnNetworkBad) return evidence
+    const { isOwnNetworkSlow, isOwnNetworkLossy, areSeveralSlow } = this.#paths
+    const found = [...ofFronts, ...own.values()].find(({ level }) => level !== 'well')
+    // Rare bad work may have left the figures before the probes show that packets are lost.
+    const accusation = found ?? (isOwnNetworkLossy ? this.#accusation : undefined)
+    this.#accusation = areSeveralSlow ? (found ?? this.#accusation) : undefined
+    if (!isOwnNetworkSlow && !isOwnNetworkLossy) return evidence
     if (this.#others.hasPeerWithSlowProbes(nowMs) || this.#lateOthers.isCommon) return evidence
-    const accusation = [...ofFronts, ...own.values()].find(({ level }) => level !== 'well')
     if (accusation === undefined) return evidence
     // Bad work may be too rare to raise the score, all the more as a node in doubt gets no new workers.
-    const excess = Math.max(evidence.excess ?? 0, SLOW_PROBE_EXCESS)
+    const excess = isOwnNetworkLossy ? 1 : evidence.excess
     const { words } = evidence.level === 'clear' ? evidence : accusation
     return { level: 'clear', excess, words }
   }

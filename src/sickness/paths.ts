@@ -13,6 +13,8 @@ const SILENT_MS = 4_000
 /** Between nodes, a probe must take this many times as long as the quickest probe on its path, which may just be long. */
 const SLOWER_FACTOR = 2
 
+/** Slow probes that do not come in a row must recur for this long. */
+const LOSSY_MS = 8_000
 /** So many slow probes to one machine are no accident. */
 const REPEATED_MIN = 2
 
@@ -30,14 +32,18 @@ export interface PathRound {
 export class Paths {
   /** The evidence for each node to which only the path from this member is bad. */
   readonly bad = new Map<string, { readonly words: string; readonly atMs: number }>()
-  /** Of a node: the paths to the machines of three nodes, or of both others, have been slow for some time, and the last probe was slow. */
-  isOwnNetworkBad = false
+  /** Of a node: the paths to the machines of three nodes, or of both others, have become slow and stay so. */
+  isOwnNetworkSlow = false
+  /** The same for a longer time, in which some probes may have been quick. */
+  isOwnNetworkLossy = false
   /** See `Report.hasSlowProbes`. */
   hasSlowProbes = false
   readonly #role: Other['role']
   readonly #probes = new Probes()
   /** Of a node: the time of the quickest probe to each machine that has a node. */
   readonly #quickestMs = new Map<string, number>()
+  /** Since when `areSeveralSlow` holds. */
+  #slowSinceMs: number | undefined
 
   constructor(role: Other['role']) {
     this.#role = role
@@ -82,15 +88,15 @@ export class Paths {
       const words = this.#evidenceOf(id, round)
       if (words !== undefined) this.bad.set(id, { words, atMs: nowMs })
     }
-    // A link that loses packets lets some probes through, so the slow ones need not come in a row.
-    const slowHosts = new Set(
-      nodes
-        .map(({ host }) => host)
-        .filter((host) => this.#probes.slowAt(host).length >= REPEATED_MIN),
-    )
-    const areAllSlow = slowHosts.size > 1 && slowHosts.size >= Math.min(PARTNERS_MAX, hosts.size)
-    this.isOwnNetworkBad =
-      isImplicated && areAllSlow && areLasting(this.#probes.slow) && this.#probes.isLastSlow
+    const holdsForAll = (isSlow: (host: string) => boolean): boolean => {
+      const { size } = new Set(nodes.map(({ host }) => host).filter(isSlow))
+      return isImplicated && size > 1 && size >= Math.min(PARTNERS_MAX, hosts.size)
+    }
+    this.isOwnNetworkSlow = holdsForAll((host) => areLasting(this.#probes.slowInRowAt(host)))
+    this.#slowSinceMs = this.areSeveralSlow ? (this.#slowSinceMs ?? nowMs) : undefined
+    this.isOwnNetworkLossy =
+      holdsForAll((host) => this.#probes.slowAt(host).length >= REPEATED_MIN) &&
+      this.#probes.slow.at(-1)!.atMs - this.#slowSinceMs! >= LOSSY_MS
     this.hasSlowProbes = isImplicated && this.#role === 'node'
     const isOwnFault = isImplicated || (round.isSick && this.#role === 'front')
     for (const [id, { atMs }] of this.bad) {

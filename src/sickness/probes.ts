@@ -51,6 +51,12 @@ export class Probes {
     return this.#probes.filter((each) => each.id === id && isSlow(each))
   }
 
+  /** The slow probes to a machine since its last quick probe. */
+  slowInRowAt(place: string): readonly Probe[] {
+    const probes = this.#probes.filter((each) => each.place === place)
+    return probes.slice(probes.findLastIndex((each) => !isSlow(each)) + 1)
+  }
+
   slowAt(place: string): readonly Probe[] {
     return this.slow.filter((each) => each.place === place)
   }
@@ -58,10 +64,6 @@ export class Probes {
   /** The oldest first. */
   get slow(): readonly Probe[] {
     return this.#probes.filter(isSlow)
-  }
-
-  get isLastSlow(): boolean {
-    return this.#probes.slice(-1).some(isSlow)
   }
 
   isPathSlow(id: string): boolean {

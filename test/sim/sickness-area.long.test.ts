@@ -76,4 +76,7 @@ t.test('a node that loses a fifth of its packets leaves, if each order has a wor
     const seconds = runLossyOrders(seed, 3)
     t.ok(seconds <= 40, `after ${seconds.toFixed(0)} s`)
   }
+  // Real TCP repairs many losses sooner than the model does, so that most probes are quick.
+  const seconds = [1, 2, 3, 4, 5].map((seed) => runLossyOrders(seed, 3, 12))
+  t.ok(median(seconds) <= 30, `with fewer losses, after ${seconds.map(Math.round).join(', ')} s`)
 })

@@ -191,10 +191,10 @@ export function runStoreFailover(seed: number, kind: FaultKind): number {
 }
 
 /**
- * Each of two requests a second creates a worker. One machine loses a fifth of its packets, and has a node but no front.
+ * Each of two requests a second creates a worker. One machine loses that share of its packets, and has a node but no front.
  * Returns the seconds until that node leaves.
  */
-export function runLossyOrders(seed: number, nodes: number): number {
+export function runLossyOrders(seed: number, nodes: number, percent = 20): number {
   const [[plan], [room]] = [SMALL_SITE.machines, SMALL_SITE.classes]
   const run = new Run(new Draw(seededRandom(seed)), {
     ...SMALL_SITE,
@@ -206,7 +206,7 @@ export function runLossyOrders(seed: number, nodes: number): number {
   })
   const { machine, checkup } = run.members.nodes.at(-1)!
   run.pass(WARM_MS)
-  begin(run, machine, 'loss', 20)
+  begin(run, machine, 'loss', percent)
   run.pass(LONG_FAULT_MS, () => checkup.sickness === 'out')
   return Math.min(LONG_FAULT_MS / 1_000, secondsUntil(run, machine, 'out'))
 }
