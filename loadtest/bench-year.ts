@@ -54,7 +54,7 @@ function drawTurns(options: Options, random: Random): Turn[] {
     const { cases, shuffle, draws = 1 } = EVENTS[event]
     const names = Object.keys(cases)
     const all = shuffle?.(random) ?? sample(random, names, names.length)
-    const deck = all.filter((name) => name.includes(wanted ?? ''))
+    const deck = all.filter((name) => (wanted ?? '').split(',').some((text) => name.includes(text)))
     return { event, count: wanted === undefined ? draws : deck.length, deck }
   })
   return Array.from({ length: rounds }, (_, round) => {
@@ -150,7 +150,10 @@ await runBenchmark<Options>({
   options: [
     listOption('--events', 'the rows', EVENT_NAMES),
     listOption('--programs', 'the columns', PROGRAM_NAMES),
-    new Option('--cases <text>', 'in place of drawn cases, all that have this text in their name'),
+    new Option(
+      '--cases <a,b>',
+      'in place of drawn cases, all with one of these texts in their name',
+    ),
     countOption('--seed <n>', 'draws the order, the moments and the machines', 1),
     logsOption(),
   ],
