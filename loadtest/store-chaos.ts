@@ -17,6 +17,8 @@ import { BAD_LINKS, backUp, cutPower } from './year/events.ts'
 import { ROLES } from './year/managed-store.ts'
 import { awaitHealing, logsOption, NEEDS, onStage, type Stage } from './year/stage.ts'
 
+/** The watcher acts only after ten calm seconds, and some rounds should begin before that. */
+const CALM_MS_MAX = 25_000
 const GAP_MS_MAX = 6_000
 const LASTING_MS = { min: 5_000, max: 25_000 }
 const BACKUP_GAP_MS = 60_000
@@ -77,6 +79,7 @@ async function playPairs({ cluster, clients }: Stage, endMs: number, seed: numbe
     progress(`round ${round}`)
     await playPair(cluster, random)
     await cluster.machineOf('standby')
+    await sleep(randomInt(random, CALM_MS_MAX))
   }
   if (await awaitHealing(clients)) throw new Error('the harm outlasts the last round')
 }
