@@ -8,7 +8,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import t, { type Test } from 'tap'
-import { dropLargePackets } from '../helpers/bad-links.ts'
+import { dropLargePackets, type Repair } from '../helpers/bad-links.ts'
 import { inOwnNetwork, Machines } from '../helpers/machines.ts'
 import { until } from '../helpers/until.ts'
 import { writeFiles } from '../helpers/write-files.ts'
@@ -123,9 +123,11 @@ async function stopMembers(i: number): Promise<void> {
   await debians[i]!.run(`systemctl stop aries-front@f${i + 1} aries-node@n${i + 1}`)
 }
 
-async function cutPower(i: number): Promise<void> {
+/** `repair` runs while the machine is off. */
+async function cutPower(i: number, repair?: Repair): Promise<void> {
   machines.cut(i)
   await debians[i]!.cutPower()
+  await repair?.()
   machines.mend(i)
   await debians[i]!.boot()
 }
@@ -230,8 +232,7 @@ const EVENTS: Record<string, (ofPrimary: number) => Promise<unknown>> = {
     await stopMembers(1 - i)
     const repair = await dropLargePackets(1 - i)
     await watcherSays(1 - i, 'is taken out')
-    await cutPower(1 - i)
-    await repair()
+    await cutPower(1 - i, repair)
   },
   'a power cut of the standby in maintenance': async (i) => {
     await stopMembers(1 - i)
