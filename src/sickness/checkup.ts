@@ -275,7 +275,8 @@ export class Checkup {
     // Rare bad work may have left the figures before the probes show that packets are lost.
     const accusation = found ?? (isOwnNetworkLossy ? this.#accusation : undefined)
     this.#accusation = areSeveralSlow ? (found ?? this.#accusation) : undefined
-    if (!isOwnNetworkSlow && !isOwnNetworkLossy) return evidence
+    const wasCutOff = areSeveralSlow && this.#cutOffs.isBack(nowMs)
+    if (!isOwnNetworkSlow && !isOwnNetworkLossy && !wasCutOff) return evidence
     if (this.#others.hasPeerWithSlowProbes(nowMs) || this.#lateOthers.isCommon) return evidence
     if (accusation === undefined) return evidence
     // Bad work may be too rare to raise the score, all the more as a node in doubt gets no new workers.
@@ -342,7 +343,7 @@ export class Checkup {
     }
     if (this.#lateness.lags) this.#cutOffs.onOwnPause()
     const isHarmed = evidence.level === 'clear' && !situation.isExcused
-    const isRepeated = this.#cutOffs.endRound(isHarmed, nowMs)
+    const isRepeated = this.#cutOffs.endRound(isHarmed, this.#paths.areSeveralSlow, nowMs)
     const events = this.#self.role === 'node' ? this.#own.events : undefined
     this.#verdict.round({ ...evidence, isRepeated, events }, situation, nowMs)
   }

@@ -12,30 +12,40 @@ const REPEATED_MS = 60_000
 
 export class CutOffs {
   #heardMs: number | undefined
-  /** When the last silence ended. Undefined: that silence has been counted. */
-  #backMs: number | undefined
-  #harmedMs = Number.NEGATIVE_INFINITY
+  /** When the last silence ended. */
+  #backMs = Number.NEGATIVE_INFINITY
+  /** When the last silence that counts has ended, and the last one of those before the latest silence. */
+  #countedMs = Number.NEGATIVE_INFINITY
+  #earlierMs = Number.NEGATIVE_INFINITY
 
   /** A report of another machine has arrived. */
   onHeard(nowMs: number): void {
-    if (nowMs - (this.#heardMs ?? nowMs) > SILENCE_MS) this.#backMs = nowMs
+    if (nowMs - (this.#heardMs ?? nowMs) > SILENCE_MS) {
+      this.#earlierMs = this.#countedMs
+      this.#backMs = nowMs
+    }
     this.#heardMs = nowMs
   }
 
   /** The member itself has stood still, so its silence says nothing about its link. */
   onOwnPause(): void {
-    this.#heardMs = this.#backMs = undefined
+    this.#heardMs = undefined
+    this.#backMs = Number.NEGATIVE_INFINITY
+  }
+
+  /** Whether a silence has just ended. */
+  isBack(nowMs: number): boolean {
+    return nowMs - this.#backMs <= EVIDENCE_MS
   }
 
   /**
    * Ends a round. `isHarmed`: the member's work has clearly fared worse than that of its peers. Returns true if that
-   * follows a silence, and not for the first time.
+   * follows a silence, and an earlier silence has harmed the work, too, or `lostProbes`. If the store was on the same
+   * machine, the peers have fared no better in that one.
    */
-  endRound(isHarmed: boolean, nowMs: number): boolean {
-    if (!isHarmed || this.#backMs === undefined || nowMs - this.#backMs > EVIDENCE_MS) return false
-    const isRepeated = nowMs - this.#harmedMs < REPEATED_MS
-    this.#backMs = undefined
-    this.#harmedMs = nowMs
-    return isRepeated
+  endRound(isHarmed: boolean, lostProbes: boolean, nowMs: number): boolean {
+    if (!this.isBack(nowMs)) return false
+    if (isHarmed || lostProbes) this.#countedMs = this.#backMs
+    return isHarmed && nowMs - this.#earlierMs < REPEATED_MS
   }
 }

@@ -71,6 +71,11 @@ t.test('the node of that machine leaves soon after the store has failed over', a
   }
 })
 
+t.test('a quiet node leaves at the second flap of its link, or soon after', async (t) => {
+  const seconds = [1, 2, 3, 4, 5].map((seed) => runStoreFailover(seed, 'flap', 6))
+  t.ok(median(seconds) <= 15, `after ${seconds.join(', ')} s`)
+})
+
 t.test('a node that loses a fifth of its packets leaves, if each order has a worker', async (t) => {
   for (let seed = 1; seed <= 5; seed++) {
     const seconds = runLossyOrders(seed, 3)

@@ -175,9 +175,13 @@ export function runStoreFault(seed: number, kind: FaultKind) {
 }
 
 /** The first machine of three has the fault and the store, which fails over. Returns the seconds until its node leaves. */
-export function runStoreFailover(seed: number, kind: FaultKind): number {
+export function runStoreFailover(seed: number, kind: FaultKind, perSecondMax = 120): number {
   const draw = new Draw(seededRandom(seed))
-  const run = new Run(draw, { ...SMALL_SITE, perSecond: draw.scale(6, 120), patienceMs: 30_000 })
+  const run = new Run(draw, {
+    ...SMALL_SITE,
+    perSecond: draw.scale(6, perSecondMax),
+    patienceMs: 30_000,
+  })
   const { machines, nodes, network } = run.members
   const [primary, standby] = [machines[0]!, machines[1]!]
   const size = draw.scale(FAULTS[kind].sizes[0], FAULTS[kind].sizes[1])
