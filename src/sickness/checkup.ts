@@ -114,7 +114,7 @@ export class Checkup {
     if (this.#others.isRemote(from)) this.#cutOffs.onHeard(nowMs)
     if (report.findsStarved) this.#accusedMs = nowMs
     this.#others.hear(from, report, nowMs)
-    this.#slowStore.hear(from, report, nowMs)
+    this.#slowStore.hear(from, report, this.#others.get(from)?.sickness === 'out', nowMs)
   }
 
   /**

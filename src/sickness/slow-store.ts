@@ -20,8 +20,9 @@ export class SlowStore {
   /** When a peer in service last reported that the link of its machine is bad. */
   #badLinkMs = Number.NEGATIVE_INFINITY
 
-  hear(from: string, { figures, hasSlowProbes }: Report, nowMs: number): void {
-    if (hasSlowProbes) this.#badLinkMs = nowMs
+  /** `isOut`: that peer has left service. It may stay so for hours, and must not excuse others for as long. */
+  hear(from: string, { figures, hasSlowProbes }: Report, isOut: boolean, nowMs: number): void {
+    if (hasSlowProbes && !isOut) this.#badLinkMs = nowMs
     const commits = figures?.find(([hash]) => hash === COMMITS_HASH)?.[1]
     if (commits === undefined) return
     const beforeMs = this.#peers.get(from)?.lateMs ?? Number.NEGATIVE_INFINITY

@@ -7,7 +7,7 @@ const ANSWER_MS_MAX = 100
 const PAUSE_MS = 200
 /** After this silence, TCP's second retransmission is lost, too, and its third comes after more than a second. */
 const DOWN_MS = 600
-const SUSPECT_WINDOW_MS = 1_000
+const RECENT_MS = 1_000
 const BAD_WINDOW_MS = 5_000
 const BAD_MISSES = 12
 const GOOD_WINDOW_MS = 10_000
@@ -20,7 +20,7 @@ const SEQUENCE_NUMBERS = 2 ** 16
 export interface Verdict {
   /** Nearly all pings of the last ten seconds were answered in time. */
   readonly isGood: boolean
-  /** A ping is missing now, or was a moment ago. */
+  /** The link is silent, or misses pings at half the rate of a bad link. */
   readonly isSuspect: boolean
   /** Many pings of the last seconds were lost or late. */
   readonly isBad: boolean
@@ -71,7 +71,8 @@ export class Link {
     const hasWindow = nowMs - this.#startMs >= GOOD_WINDOW_MS
     return {
       isGood: hasWindow && !isPaused && missesWithin(GOOD_WINDOW_MS) <= GOOD_MISSES_MAX,
-      isSuspect: isPaused || missesWithin(SUSPECT_WINDOW_MS) > 0,
+      isSuspect:
+        isPaused || (missesWithin(RECENT_MS) > 0 && missesWithin(BAD_WINDOW_MS) >= BAD_MISSES / 2),
       isBad: silentMs >= DOWN_MS || missesWithin(BAD_WINDOW_MS) >= BAD_MISSES,
     }
   }

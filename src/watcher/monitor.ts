@@ -11,7 +11,7 @@ const NOT_SET_UP = ['3F000', '42883', '42704']
 const LOGIN_REFUSED = '28000'
 const NO_DATABASE = '3D000'
 
-export interface KnownServer extends Omit<Server, 'link'> {
+export interface KnownServer extends Omit<Server, 'link' | 'test'> {
   readonly id: string
   readonly name: string
   readonly host: string
@@ -66,5 +66,9 @@ export class Monitor {
     await this.#pool.query('INSERT INTO aries.proven_links VALUES ($1) ON CONFLICT DO NOTHING', [
       id,
     ])
+  }
+
+  async noteDisproven({ id }: KnownServer): Promise<void> {
+    await this.#pool.query('DELETE FROM aries.proven_links WHERE nodeid = $1', [id])
   }
 }

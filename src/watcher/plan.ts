@@ -2,7 +2,9 @@
 import type { Verdict } from './link.ts'
 
 /** A request may need several commits in a row, and should end within a second. */
-const LATE_MS = 300
+export const LATE_MS = 300
+/** After so many quick writes in a row, the pings say nothing about writes. A firewall may limit their rate. */
+const HARMLESS_WRITES = 100
 
 /** A data server, as the monitor and the pings show it. */
 export interface Server {
@@ -13,6 +15,16 @@ export interface Server {
   /** Its link was once good. */
   readonly isProven: boolean
   readonly link: Verdict
+  readonly test: TestResult
+}
+
+export interface TestResult {
+  /** Of a primary that takes writes: for how long the running test has waited, or 0. */
+  readonly waitedMs: number
+  /** The test writes that have ended in time, one after another. */
+  readonly quickWrites: number
+  /** Of a standby: it replays what it receives, so a promotion would not have to wait. */
+  readonly isReplaying: boolean
 }
 
 export interface Plan<S> {
@@ -21,25 +33,28 @@ export interface Plan<S> {
   readonly takeOut: S | undefined
   readonly keepOut: readonly S[]
   readonly proven: readonly S[]
+  /** Its link is not judged until it is good again. */
+  readonly disproven: S | undefined
 }
 
-/**
- * `waitedMs`: for how long the primary has not answered the running test, or 0. The monitor checks once more that the
- * other server can work alone.
- */
-export function planOf<S extends Server>(servers: readonly S[], waitedMs: number): Plan<S> {
-  const isPair = servers.every(({ role }) => role !== null)
-  const suspect = servers.find(
-    (own) =>
-      isPair &&
-      own.isProven &&
-      own.link.isSuspect &&
-      servers.some((other) => other !== own && other.link.isGood),
-  )
+/** Before a server is taken out, the monitor checks once more that the other server can work alone. */
+export function planOf<S extends Server>(servers: readonly S[]): Plan<S> {
+  const keepOut = servers.filter(({ isHeld, link }) => isHeld && link.isBad)
+  const proven = servers.filter(({ isProven, link }) => !isProven && link.isGood)
+  const primary = servers.find(({ role }) => role === 'primary')
+  const standby = servers.find(({ role }) => role === 'standby')
+  const suspect = servers.find(({ isProven, link }) => isProven && link.isSuspect)
+  const other = suspect === primary ? standby : primary
+  if (!primary || !standby || !suspect || !other?.link.isGood) {
+    return { keepOut, proven, testsWrites: false, takeOut: undefined, disproven: undefined }
+  }
+  const harms = suspect.link.isBad && primary.test.waitedMs >= LATE_MS
+  const isOtherReady = other === primary || standby.test.isReplaying
   return {
-    testsWrites: suspect !== undefined,
-    takeOut: suspect?.link.isBad && waitedMs >= LATE_MS ? suspect : undefined,
-    keepOut: servers.filter(({ isHeld, link }) => isHeld && link.isBad),
-    proven: servers.filter(({ isProven, link }) => !isProven && link.isGood),
+    keepOut,
+    proven,
+    testsWrites: true,
+    takeOut: harms && isOtherReady ? suspect : undefined,
+    disproven: primary.test.quickWrites >= HARMLESS_WRITES ? suspect : undefined,
   }
 }

@@ -1,12 +1,12 @@
-/** `aries watch-postgres`: connects the pings, the test writes and the monitor to the plan. */
+/** `aries watch-postgres`: connects the pings, the tests of the servers and the monitor to the plan. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { AriesError } from '../base/errors.ts'
 import { createLogger } from '../base/log.ts'
 import type { Verdict } from './link.ts'
 import { type KnownServer, Monitor } from './monitor.ts'
 import { Pings } from './pings.ts'
-import { planOf } from './plan.ts'
-import { WriteTest } from './write-test.ts'
+import { planOf, type Server } from './plan.ts'
+import { ServerTest } from './server-test.ts'
 
 const ROUND_MS = 100
 /** `ping` is started again, and a hold is prolonged, once in so many rounds. */
@@ -28,12 +28,17 @@ export async function watchPostgres(): Promise<number> {
   }
 }
 
+/** What measures one data server. */
+interface Gauges {
+  pings: Pings
+  readonly test: ServerTest
+}
+
 class Watcher {
   readonly #log = createLogger({ role: 'watcher', id: 'postgres' })
   readonly #monitor = new Monitor()
-  /** By host. */
-  readonly #pings = new Map<string, Pings>()
-  #test: { readonly address: string; readonly writes: WriteTest } | undefined
+  /** By the address of the server. */
+  readonly #gauges = new Map<string, Gauges>()
   /** What the log has said last about each subject. */
   readonly #said = new Map<string, string>()
 
@@ -47,19 +52,17 @@ class Watcher {
   }
 
   stop(): void {
-    for (const pings of this.#pings.values()) pings.stop()
-    this.#test?.writes.stop()
+    this.#keepOnly([])
   }
 
   async #act(known: readonly KnownServer[], isSlowRound: boolean): Promise<void> {
-    if (known.length === 0)
-      this.#say('monitor', 'warn', 'the monitor does not have two data servers')
-    else this.#say('monitor', 'info', `watching ${known.map(titleOf).join(' and ')}`)
-    this.#followHosts(known, isSlowRound)
-    const servers = known.map((server) => ({ ...server, link: this.#judge(server) }))
-    const writes = this.#followPrimary(known.find(({ role }) => role === 'primary'))
-    const { testsWrites, takeOut, keepOut, proven } = planOf(servers, writes?.waitedMs ?? 0)
-    writes?.next(testsWrites)
+    if (known.length > 0)
+      this.#say('monitor', 'info', `watching ${known.map(titleOf).join(' and ')}`)
+    else this.#say('monitor', 'warn', 'the monitor does not have two data servers')
+    this.#keepOnly(known.map(addressOf))
+    const servers = known.map((server) => this.#measure(server, isSlowRound))
+    const { testsWrites, takeOut, keepOut, proven, disproven } = planOf(servers)
+    for (const { test } of this.#gauges.values()) test.next(testsWrites)
     if (takeOut && (await this.#monitor.takeOut(takeOut))) {
       this.#log.warn(
         `the ${takeOut.role} ${titleOf(takeOut)} is taken out, because its link makes writes late`,
@@ -67,45 +70,51 @@ class Watcher {
     }
     for (const server of isSlowRound ? keepOut : []) await this.#monitor.keepOut(server)
     for (const server of proven) await this.#monitor.noteProven(server)
+    if (disproven) await this.#monitor.noteDisproven(disproven)
   }
 
-  #followHosts(known: readonly KnownServer[], restartsFailed: boolean): void {
-    for (const [host, pings] of this.#pings) {
-      const isKnown = known.some((server) => server.host === host)
-      if (isKnown && !(restartsFailed && pings.failure !== undefined)) continue
+  #keepOnly(addresses: readonly string[]): void {
+    for (const [address, { pings, test }] of this.#gauges) {
+      if (addresses.includes(address)) continue
       pings.stop()
-      this.#pings.delete(host)
+      test.stop()
+      this.#gauges.delete(address)
     }
-    for (const { host } of known) if (!this.#pings.has(host)) this.#pings.set(host, new Pings(host))
   }
 
-  #judge(server: KnownServer): Verdict {
-    const pings = this.#pings.get(server.host)!
-    const link = pings.verdict(server.reportAgeMs)
+  #measure(server: KnownServer, restartsPings: boolean): KnownServer & Server {
+    const { host, port, reportAgeMs } = server
+    const gauges = this.#gauges.get(addressOf(server)) ?? {
+      pings: new Pings(host),
+      test: new ServerTest(host, port),
+    }
+    this.#gauges.set(addressOf(server), gauges)
+    if (restartsPings && gauges.pings.failure !== undefined) {
+      gauges.pings.stop()
+      gauges.pings = new Pings(host)
+    }
+    const link = gauges.pings.verdict(reportAgeMs)
+    this.#report(server, link, gauges)
+    return { ...server, link, test: gauges.test.result }
+  }
+
+  #report(server: KnownServer, link: Verdict, { pings, test }: Gauges): void {
     const say = (level: 'info' | 'warn', words: string): void =>
       this.#say(`link ${server.id}`, level, `the link to ${titleOf(server)} ${words}`)
     if (pings.failure !== undefined) say('warn', `cannot be measured: ${pings.failure}`)
     else if (link.isBlocked) say('warn', 'cannot be measured: a firewall drops pings')
     else if (link.isGood) say('info', 'is good')
+    else if (link.isBad && server.isProven) say('warn', 'is bad')
     else if (link.isBad)
-      say('warn', server.isProven ? 'is bad' : 'is not judged: it was never good')
-    return link
-  }
-
-  #followPrimary(primary: KnownServer | undefined): WriteTest | undefined {
-    const address = primary && `${primary.host}:${primary.port}`
-    if (this.#test?.address !== address) {
-      this.#test?.writes.stop()
-      this.#test = primary && {
-        address: address!,
-        writes: new WriteTest(primary.host, primary.port),
-      }
-    }
-    const failure = this.#test?.writes.failure
-    if (failure !== undefined)
-      this.#say('test', 'warn', `writes at ${address} cannot be tested: ${failure}`)
-    else this.#said.delete('test')
-    return this.#test?.writes
+      say('warn', 'is not judged until it is good: it never was, or it has harmed no write')
+    const subject = `test ${server.id}`
+    if (test.failure === undefined) this.#said.delete(subject)
+    else if (server.role !== null)
+      this.#say(
+        subject,
+        'warn',
+        `the ${server.role} ${server.name} cannot be tested: ${test.failure}`,
+      )
   }
 
   /** Logs only changes. */
@@ -113,6 +122,10 @@ class Watcher {
     if (this.#said.get(subject) !== message) this.#log[level](message)
     this.#said.set(subject, message)
   }
+}
+
+function addressOf({ host, port }: KnownServer): string {
+  return `${host} ${port}`
 }
 
 function titleOf({ name, host }: KnownServer): string {

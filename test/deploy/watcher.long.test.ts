@@ -153,8 +153,7 @@ t.test('the watcher and the monitor', { skip, timeout: 900_000 }, async (t) => {
     const [primary, standby] = await pair()
     const before = await lastChange()
     let repair = await cutPath(rig.indexOf(standby), rig.hostOf(FIRST.monitor))
-    await finds(standby, 'is bad')
-    await writes.goOn(50)
+    await finds(standby, 'is not judged')
     await repair()
     t.equal(await lastChange(), before, "if the standby's bad link harms no write")
 
@@ -191,6 +190,70 @@ t.test('the watcher and the monitor', { skip, timeout: 900_000 }, async (t) => {
     await finds(primary, 'is good')
     t.equal(await lastChange(), before, 'if an operator has made the primary read-only')
     await setReadOnly('off')
+  })
+
+  await t.test('a standby whose replay waits for a lock is not promoted', async (t) => {
+    const [primary, standby] = await pair()
+    await psql(primary, 'CREATE TABLE locked AS SELECT 1')
+    await until(
+      'the standby has the table',
+      async () => (await psql(standby, 'TABLE locked')) === '1',
+    )
+    const reader = psql(standby, 'SELECT pg_sleep(100) FROM locked').catch(String)
+    const has = (query: string) => until(query, async () => (await psql(standby, query)) !== '')
+    await has("SELECT 1 FROM pg_stat_activity WHERE wait_event = 'PgSleep'")
+    await psql(primary, 'DROP TABLE locked')
+    await has('SELECT 1 FROM pg_locks WHERE NOT granted')
+    const before = await lastChange()
+    const repair = await dropLargePackets(rig.indexOf(primary))
+    await finds(primary, 'is bad')
+    await repair()
+    await finds(primary, 'is good')
+    t.equal(await lastChange(), before)
+    await psql(
+      standby,
+      "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE wait_event = 'PgSleep'",
+    )
+    await reader
+  })
+
+  await t.test('a report that crosses a handover leaves one primary', async (t) => {
+    const [primary, standby] = await pair()
+    const since = await lastChange()
+    const awaitReports = `DO $$ BEGIN WHILE (SELECT count(*) FROM pg_locks WHERE NOT granted) < 3 LOOP PERFORM pg_sleep(0.05); END LOOP; END $$`
+    // The two reports and a health check read the old roles, and wait for these locks.
+    await onMonitor(
+      `BEGIN; SET LOCAL statement_timeout = '30s'; SELECT FROM pgautofailover.node FOR UPDATE; ${awaitReports}; SELECT pgautofailover.perform_failover(); COMMIT`,
+    )
+    await until(
+      'the standby is the primary',
+      async () => (await store.machineOf('primary')) === standby,
+    )
+    const goals = `SELECT goalstate FROM pgautofailover.event WHERE eventid > ${since} AND nodehost = '${rig.hostOf(primary)}'`
+    t.notMatch(await onMonitor(goals), 'wait_primary')
+  })
+
+  await t.test('writes go on if the standby dies while it returns', async (t) => {
+    const [primary, standby] = await pair()
+    await onMonitor(
+      "SELECT aries.take_out(id, '10 min', '10 min') FROM aries.servers() WHERE role = 'standby'",
+    )
+    await reaches(primary, 'wait_primary')
+    await reaches(standby, 'catchingup')
+    const receiver = () =>
+      psql(standby, "SELECT pid FROM pg_stat_wal_receiver WHERE status = 'streaming'")
+    await until('the standby streams', async () => (await receiver()) !== '')
+    await store.run(standby, 'postgres', 'kill', '-STOP', await receiver())
+    await writes.goOn()
+    await endHolds()
+    await until('the primary waits for the standby', () => isWaitedFor(primary))
+    t.equal(await stateOf(primary), 'wait_primary/primary')
+    store.crash(standby)
+    await setMonitorPatience('DEFAULT')
+    await reaches(primary, 'wait_primary')
+    await writes.goOn()
+    await setMonitorPatience("'10min'")
+    store.boot(standby)
   })
 
   await t.test("an operator's maintenance stays", async (t) => {

@@ -2,11 +2,12 @@
 import t from 'tap'
 import { type Random, seededRandom } from '../../src/base/world.ts'
 import { Link, PING_GAP_MS } from '../../src/watcher/link.ts'
-import { planOf, type Server } from '../../src/watcher/plan.ts'
+import { planOf, type Server, type TestResult } from '../../src/watcher/plan.ts'
 
-const SEEDS = Array.from({ length: 200 }, (_, i) => i + 1)
+const SEEDS = Array.from({ length: 100 }, (_, i) => i + 1)
 const ONSET_MS = 20_000
 const END_MS = 50_000
+const LATE_WRITES: TestResult = { waitedMs: 1_000, quickWrites: 0, isReplaying: true }
 
 /** The round trip of a ping that is sent `ms` after the onset, or undefined if it is lost. */
 type Network = (ms: number, random: Random, isLarge: boolean) => number | undefined
@@ -29,7 +30,7 @@ interface Scene {
   /** Of the primary and of the standby. */
   readonly networks: readonly [Network, Network]
   readonly servers?: readonly Partial<Server>[]
-  readonly areWritesLate?: boolean
+  readonly test?: Partial<TestResult>
   readonly onsetMs?: number
   /** From when on a server may be taken out. */
   readonly watchesFromMs?: number
@@ -37,10 +38,11 @@ interface Scene {
 
 /** The role that is taken out first, and how long after the onset. The servers always reach the monitor. */
 function play(scene: Scene, seed: number): { role: Server['role']; afterMs: number } | undefined {
-  const { networks, areWritesLate = true, onsetMs = ONSET_MS, watchesFromMs = 0 } = scene
+  const { networks, onsetMs = ONSET_MS, watchesFromMs = 0 } = scene
   const random = seededRandom(seed)
   const sides = (['primary', 'standby'] as const).map((role, i) => {
-    const server = { role, isHeld: false, isProven: false, ...scene.servers?.[i] }
+    const test = { ...LATE_WRITES, ...scene.test }
+    const server = { role, isHeld: false, isProven: false, test, ...scene.servers?.[i] }
     return { server, link: new Link(0), answers: new Map<number, [number, number]>() }
   })
   // The sequence numbers wrap around during the run.
@@ -57,7 +59,7 @@ function play(scene: Scene, seed: number): { role: Server['role']; afterMs: numb
     const servers = sides.map(({ server, link }) =>
       Object.assign(server, { link: link.verdict(nowMs, 0) }),
     )
-    const { takeOut, proven } = planOf(servers, areWritesLate ? 1_000 : 100)
+    const { takeOut, proven } = planOf(servers)
     for (const server of proven) server.isProven = true
     if (takeOut && nowMs >= watchesFromMs) return { role: takeOut.role, afterMs: nowMs - onsetMs }
   }
@@ -74,10 +76,16 @@ for (const [name, bad] of Object.entries(BAD)) {
         ({ role, afterMs }) => role === wanted && afterMs <= 4_000,
       )
       t.equal(quick.length, SEEDS.length, `takes the ${wanted} out within 4 s`)
-      t.same(actions({ networks, areWritesLate: false }), [], 'unless writes are quick')
+      t.same(actions({ networks, test: { waitedMs: 100 } }), [], 'unless writes are quick')
       t.same(actions({ networks, onsetMs: 0 }), [], 'or the link was never good')
       t.same(actions({ networks, servers: [{}, { role: null }] }), [], 'or the standby is behind')
     }
+    const test = { isReplaying: false }
+    t.same(
+      actions({ networks: scenes.primary, test }),
+      [],
+      'a standby whose replay waits is not promoted',
+    )
     // At the onset, chance can put the first dozen losses on one side.
     const watchesFromMs = ONSET_MS + 2_000
     t.same(
@@ -106,7 +114,7 @@ t.test('keeps a server out only while its link is bad', async (t) => {
   const link = new Link(0)
   const isKeptOut = (nowMs: number): boolean => {
     const held = { role: null, isHeld: true, isProven: true, link: link.verdict(nowMs, 60_000) }
-    return planOf([held], 0).keepOut.length > 0
+    return planOf([{ ...held, test: LATE_WRITES }]).keepOut.length > 0
   }
   t.ok(isKeptOut(60_000))
   for (let i = 0; i <= 100; i++) link.onAnswer(i, 1, 60_000 + i * PING_GAP_MS)

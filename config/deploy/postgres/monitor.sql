@@ -15,14 +15,40 @@ CREATE OR REPLACE FUNCTION aries.is_held(id bigint) RETURNS boolean LANGUAGE sql
   SELECT EXISTS (SELECT FROM aries.holds WHERE nodeid = id AND ends > clock_timestamp())
 $$;
 
+-- The end of the log that the primary has written alone, until the standby has reported that it has come so far.
+CREATE TABLE IF NOT EXISTS aries.backlog (lsn pg_lsn NOT NULL);
+
+-- The monitor calls a standby `secondary` when it lacks less than 16 MB, and before the primary has begun to wait for it.
+CREATE OR REPLACE FUNCTION aries.is_standby_complete() RETURNS boolean LANGUAGE plpgsql AS $$
+BEGIN
+  RETURN NOT EXISTS (SELECT FROM aries.backlog) AND NOT EXISTS (
+    SELECT FROM pgautofailover.node WHERE reportedstate = 'wait_primary' AND goalstate IN ('wait_primary', 'primary', 'draining')
+  );
+END $$;
+
 CREATE OR REPLACE FUNCTION aries.guard() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
-  -- The monitor calls a standby `secondary` when it lacks less than 16 MB, and would promote it before the primary has begun to wait for it.
-  IF OLD.goalstate = 'secondary' AND NEW.goalstate = 'prepare_promotion' AND EXISTS (
-    SELECT FROM pgautofailover.node WHERE (formationid, groupid) = (NEW.formationid, NEW.groupid)
-      AND reportedstate = 'wait_primary' AND goalstate IN ('wait_primary', 'draining')
-  ) THEN
+  -- Other formations on this monitor are not those of set-up.sh.
+  IF EXISTS (SELECT FROM pgautofailover.node WHERE (formationid, groupid) <> (NEW.formationid, NEW.groupid)) THEN
+    RETURN NEW;
+  END IF;
+  IF OLD.reportedstate = 'wait_primary' AND NEW.reportedstate = 'primary' THEN
+    DELETE FROM aries.backlog;
+    INSERT INTO aries.backlog VALUES (NEW.reportedlsn);
+  ELSIF NEW.goalstate = 'secondary' THEN
+    DELETE FROM aries.backlog WHERE lsn <= NEW.reportedlsn;
+  END IF;
+  IF OLD.goalstate = 'secondary' AND NEW.goalstate = 'prepare_promotion' AND NOT aries.is_standby_complete() THEN
     RAISE 'the standby % is not promoted, because it may lack acknowledged writes; bring the primary back', NEW.nodename;
+  END IF;
+  -- A report that crosses a failover is judged by the roles from before it, and would let the old primary work alone.
+  IF OLD.goalstate IN ('draining', 'demote_timeout', 'demoted', 'prepare_maintenance') AND NEW.goalstate IN ('wait_primary', 'primary') THEN
+    RAISE 'the server % is being replaced, and does not go on as the primary', NEW.nodename;
+  END IF;
+  -- The monitor has no rule for a standby that fails while the primary begins to wait for it, and all writes would hang.
+  IF OLD.goalstate = 'primary' AND NEW.goalstate = 'primary' AND NEW.reportedstate = 'wait_primary' THEN
+    UPDATE pgautofailover.node SET goalstate = 'catchingup' WHERE goalstate = 'secondary' AND reportedstate = 'secondary' AND (NOT reportedpgisrunning
+      OR health = 0 AND reporttime < now() - current_setting('pgautofailover.node_considered_unhealthy_timeout')::interval);
   END IF;
   -- The monitor does the rest by its own rules: the primary does not wait for a standby that does not run, and no failover chooses it.
   IF NEW.goalstate IN ('secondary', 'catchingup') AND aries.is_held(NEW.nodeid) THEN
@@ -44,10 +70,10 @@ BEGIN
     RAISE undefined_object USING MESSAGE = 'the trigger aries_guard is missing';
   END IF;
   RETURN QUERY SELECT nodeid, nodename, nodehost, nodeport,
-    CASE WHEN goalstate <> reportedstate THEN NULL WHEN goalstate = 'primary' THEN 'primary'
-      WHEN goalstate = 'secondary' AND replicationquorum AND NOT aries.is_held(nodeid) THEN 'standby' END,
+    CASE WHEN goalstate = 'primary' AND reportedstate IN ('primary', 'wait_primary') THEN 'primary'
+      WHEN goalstate = 'secondary' AND reportedstate = 'secondary' AND replicationquorum AND NOT aries.is_held(nodeid) THEN 'standby' END,
     health = 1 AND reportedpgisrunning AND reporttime > clock_timestamp() - interval '2.5 s',
-    candidatepriority > 0, aries.is_held(nodeid), nodeid IN (SELECT nodeid FROM aries.proven_links),
+    candidatepriority > 0 AND aries.is_standby_complete(), aries.is_held(nodeid), nodeid IN (SELECT nodeid FROM aries.proven_links),
     1000 * extract(epoch FROM clock_timestamp() - reporttime)::float8
   FROM pgautofailover.node WHERE (SELECT count(*) FROM pgautofailover.node) = 2 ORDER BY nodeid;
 END $$;
@@ -103,6 +129,9 @@ BEGIN
     RETURN (other.goalstate, other.reportedstate, own.reportedstate) = ('wait_primary', 'wait_primary', 'catchingup');
   ELSIF own.goalstate IN ('primary', 'wait_primary') AND other.goalstate = 'secondary' AND other.replicationquorum AND other.candidatepriority > 0 THEN
     RETURN aries.take_out(own.nodeid, '0 s', '0 s');
+  ELSIF own.goalstate = 'primary' AND (SELECT count(*) > 2 AND bool_or(goalstate = 'secondary' AND health = 1) FROM pgautofailover.node) THEN
+    -- With further data servers, the monitor holds an election.
+    PERFORM pgautofailover.perform_failover();
   END IF;
   RETURN true;
 EXCEPTION WHEN deadlock_detected THEN

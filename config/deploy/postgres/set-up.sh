@@ -164,3 +164,6 @@ update_existing() {
 }
 
 if [ -e "$PGDATA" ] && [ ! -e "$unfinished" ]; then update_existing; else create; fi
+if [ "$role" != monitor ] && [ "$(PGCONNECT_TIMEOUT=5 sql "SELECT to_regnamespace('aries') IS NULL" "$monitor_url" 2>/dev/null)" = t ]; then
+  echo "warning: run this script on the monitor's machine, too; until then, today's unit cannot announce a stop" >&2
+fi

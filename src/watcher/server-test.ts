@@ -1,26 +1,38 @@
-/** Finds out how long writes take now, on one connection to the primary. */
+/** Finds out on one connection to a data server how long its writes take now, or whether it could be promoted at once. */
 import { readFile } from 'node:fs/promises'
 import { Socket } from 'node:net'
 import { homedir } from 'node:os'
 import { join } from 'node:path'
 import pg from 'pg'
+import { LATE_MS, type TestResult } from './plan.ts'
 
-/** Between writes, the connection is checked at this pace, and opened again after a failure. */
+/** While no link is suspect, the server is asked at this pace. So is a server that has failed. */
 const IDLE_GAP_MS = 1_000
 /** It needs more than one packet to the primary, to the standby and back. */
 const TEXT = 'x'.repeat(2_000)
-/** A message in the write-ahead log is committed like a row, but needs no table and no right. */
-const TEST = `SELECT read_only, $1::text AS echo,
-    CASE WHEN $1 <> '' AND NOT read_only THEN pg_logical_emit_message(true, 'aries-watcher', $1::text) END
-  FROM (SELECT current_setting('transaction_read_only')::boolean AS read_only) AS settings`
+/**
+ * A message in the write-ahead log is committed like a row, but needs no table and no right. A promotion waits for the
+ * replay, which a query with a lock can hold up for half a minute.
+ */
+const TEST = `SELECT writes, $1::text AS echo,
+    CASE WHEN $1 <> '' AND writes THEN pg_logical_emit_message(true, 'aries-watcher', $1::text) END,
+    CASE WHEN pg_is_in_recovery() THEN NOT EXISTS (SELECT FROM pg_locks WHERE NOT granted)
+      AND pg_last_wal_receive_lsn() - pg_last_wal_replay_lsn() < 16e6 END AS replays
+  FROM (SELECT NOT current_setting('transaction_read_only')::boolean AS writes) AS settings`
 
-export class WriteTest {
+interface Answer {
+  readonly writes: boolean
+  readonly replays: boolean | null
+}
+
+export class ServerTest {
   readonly #pool: pg.Pool
   #socket: Socket | undefined
   #startMs = Number.NEGATIVE_INFINITY
   #isRunning = false
   #failure: string | undefined
-  #isWritable = false
+  #answer: Answer | undefined
+  #quickWrites = 0
 
   constructor(host: string, port: number) {
     this.#pool = new pg.Pool({
@@ -49,19 +61,22 @@ export class WriteTest {
     return this.#failure
   }
 
-  /**
-   * For how long the running test has waited. It is 0 unless the primary has taken writes at its last answer: a failover
-   * would lift an operator's read-only setting.
-   */
-  get waitedMs(): number {
-    return this.#isRunning && this.#isWritable ? performance.now() - this.#startMs : 0
+  get result(): TestResult {
+    // A failover would lift an operator's read-only setting, so such a server is never late.
+    const isWaiting = this.#isRunning && this.#answer?.writes
+    return {
+      waitedMs: isWaiting ? performance.now() - this.#startMs : 0,
+      quickWrites: this.#quickWrites,
+      isReplaying: this.#answer?.replays === true && this.#failure === undefined,
+    }
   }
 
-  /** Begins the next test, if it is due. */
-  next(writes: boolean): void {
-    const gapMs = writes && this.#failure === undefined ? 0 : IDLE_GAP_MS
+  /** Begins the next test, if it is due. `isUrgent`: a link is suspect, and a primary gets a write. */
+  next(isUrgent: boolean): void {
+    const gapMs = isUrgent && this.#failure === undefined ? 0 : IDLE_GAP_MS
+    if (!isUrgent) this.#quickWrites = 0
     if (this.#isRunning || performance.now() - this.#startMs < gapMs) return
-    void this.#run(writes ? TEXT : '')
+    void this.#run(isUrgent ? TEXT : '')
   }
 
   stop(): void {
@@ -74,14 +89,15 @@ export class WriteTest {
     this.#isRunning = true
     this.#startMs = performance.now()
     try {
-      const { rows } = await this.#pool.query<{ read_only: boolean }>(TEST, [text])
-      this.#isWritable = !rows[0]!.read_only
+      this.#answer = (await this.#pool.query<Answer>(TEST, [text])).rows[0]
       this.#failure = undefined
     } catch (error) {
       this.#failure = (error as Error).message
       // A server that refuses the test says nothing about its link.
-      if (error instanceof pg.DatabaseError) this.#isWritable = false
+      if (error instanceof pg.DatabaseError) this.#answer = undefined
     }
+    const isQuick = this.#failure === undefined && performance.now() - this.#startMs < LATE_MS
+    this.#quickWrites = text !== '' && isQuick ? this.#quickWrites + 1 : 0
     this.#isRunning = false
   }
 }
