@@ -6,6 +6,7 @@ import {
   runBadPath,
   runLossyOrders,
   runQuietSite,
+  runSecondFault,
   runSmallSite,
   runStoreFailover,
   runStoreFault,
@@ -69,6 +70,11 @@ t.test('the node of that machine leaves soon after the store has failed over', a
     const seconds = [1, 2, 3, 4, 5].map((seed) => runStoreFailover(seed, kind))
     t.ok(median(seconds) <= 25, `${kind}: after ${seconds.join(', ')} s`)
   }
+})
+
+t.test('a node that is out does not excuse the late commits of another node', async (t) => {
+  const seconds = runSecondFault(1)
+  t.ok(seconds <= 15, `after ${seconds} s`)
 })
 
 t.test('a quiet node leaves at the second flap of its link, or soon after', async (t) => {

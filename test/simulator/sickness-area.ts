@@ -195,6 +195,30 @@ export function runStoreFailover(seed: number, kind: FaultKind, perSecondMax = 1
 }
 
 /**
+ * One node of six has left for its bad link. Then the path from another node to the store becomes slow. Returns the
+ * seconds until that node leaves.
+ */
+export function runSecondFault(seed: number): number {
+  const plans = Array.from({ length: 6 }, (_, i) => ({
+    ...SMALL_SITE.machines[0]!,
+    hasFront: i === 1 || i === 2,
+  }))
+  const run = new Run(new Draw(seededRandom(seed)), {
+    ...SMALL_SITE,
+    addresses: 2,
+    machines: plans,
+  })
+  const [first, second] = [run.members.nodes[0]!, run.members.nodes.at(-1)!]
+  run.pass(WARM_MS)
+  begin(run, first.machine, 'delay', 200)
+  run.pass(2 * FAULT_MS)
+  const beganMs = run.clock.nowMs()
+  begin(run, second.machine, 'store-delay', 1_000)
+  run.pass(FAULT_MS, () => second.checkup.sickness === 'out')
+  return (run.clock.nowMs() - beganMs) / 1_000
+}
+
+/**
  * Each of two requests a second creates a worker. One machine loses that share of its packets, and has a node but no front.
  * Returns the seconds until that node leaves.
  */
