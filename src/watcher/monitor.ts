@@ -67,8 +67,4 @@ export class Monitor {
       id,
     ])
   }
-
-  async noteDisproven({ id }: KnownServer): Promise<void> {
-    await this.#pool.query('DELETE FROM aries.proven_links WHERE nodeid = $1', [id])
-  }
 }

@@ -3,8 +3,11 @@ import type { Verdict } from './link.ts'
 
 /** A request may need several commits in a row, and should end within a second. */
 export const LATE_MS = 300
-/** After so many quick writes in a row, the pings say nothing about writes. A firewall may limit their rate. */
-const HARMLESS_WRITES = 100
+/** After so many quick writes, a bad link has shown that it can be harmless: a firewall may only limit the rate of pings. */
+export const HARMLESS_WRITES = 100
+/** Then a single stall is no evidence, unless it lasts for `STUCK_MS`. */
+const LATE_WRITES = 3
+const STUCK_MS = 3_000
 
 /** A data server, as the monitor and the pings show it. */
 export interface Server {
@@ -21,8 +24,10 @@ export interface Server {
 export interface TestResult {
   /** Of a primary that takes writes: for how long the running test has waited, or 0. */
   readonly waitedMs: number
-  /** The test writes that have ended in time, one after another. */
+  /** The test writes that have ended in time since a link has become suspect. */
   readonly quickWrites: number
+  /** The test writes of the last seconds that have not. */
+  readonly lateWrites: number
   /** Of a standby: it replays what it receives, so a promotion would not have to wait. */
   readonly isReplaying: boolean
 }
@@ -33,8 +38,6 @@ export interface Plan<S> {
   readonly takeOut: S | undefined
   readonly keepOut: readonly S[]
   readonly proven: readonly S[]
-  /** Its link is not judged until it is good again. */
-  readonly disproven: S | undefined
 }
 
 /** Before a server is taken out, the monitor checks once more that the other server can work alone. */
@@ -46,15 +49,16 @@ export function planOf<S extends Server>(servers: readonly S[]): Plan<S> {
   const suspect = servers.find(({ isProven, link }) => isProven && link.isSuspect)
   const other = suspect === primary ? standby : primary
   if (!primary || !standby || !suspect || !other?.link.isGood) {
-    return { keepOut, proven, testsWrites: false, takeOut: undefined, disproven: undefined }
+    return { keepOut, proven, testsWrites: false, takeOut: undefined }
   }
-  const harms = suspect.link.isBad && primary.test.waitedMs >= LATE_MS
+  const { waitedMs, quickWrites, lateWrites } = primary.test
+  const isClear = quickWrites < HARMLESS_WRITES || lateWrites >= LATE_WRITES || waitedMs >= STUCK_MS
+  const harms = suspect.link.isBad && waitedMs >= LATE_MS && isClear
   const isOtherReady = other === primary || standby.test.isReplaying
   return {
     keepOut,
     proven,
     testsWrites: true,
     takeOut: harms && isOtherReady ? suspect : undefined,
-    disproven: primary.test.quickWrites >= HARMLESS_WRITES ? suspect : undefined,
   }
 }

@@ -4,25 +4,24 @@ import { Socket } from 'node:net'
 import { homedir } from 'node:os'
 import { join } from 'node:path'
 import pg from 'pg'
-import { LATE_MS, type TestResult } from './plan.ts'
+import { HARMLESS_WRITES, LATE_MS, type TestResult } from './plan.ts'
 
-/** While no link is suspect, the server is asked at this pace. So is a server that has failed. */
+/** The server is asked at this pace while no link is suspect, while that harms no write, and after a failure. */
 const IDLE_GAP_MS = 1_000
+const LATE_WINDOW_MS = 10_000
 /** It needs more than one packet to the primary, to the standby and back. */
 const TEXT = 'x'.repeat(2_000)
-/**
- * A message in the write-ahead log is committed like a row, but needs no table and no right. A promotion waits for the
- * replay, which a query with a lock can hold up for half a minute.
- */
+/** A message in the write-ahead log is committed like a row, but needs no table and no right. */
 const TEST = `SELECT writes, $1::text AS echo,
     CASE WHEN $1 <> '' AND writes THEN pg_logical_emit_message(true, 'aries-watcher', $1::text) END,
-    CASE WHEN pg_is_in_recovery() THEN NOT EXISTS (SELECT FROM pg_locks WHERE NOT granted)
-      AND pg_last_wal_receive_lsn() - pg_last_wal_replay_lsn() < 16e6 END AS replays
+    (pg_last_wal_receive_lsn() - '0/0')::float8 AS received, (pg_last_wal_replay_lsn() - '0/0')::float8 AS replayed
   FROM (SELECT NOT current_setting('transaction_read_only')::boolean AS writes) AS settings`
 
 interface Answer {
   readonly writes: boolean
-  readonly replays: boolean | null
+  /** Positions in the log of a standby. */
+  readonly received: number | null
+  readonly replayed: number | null
 }
 
 export class ServerTest {
@@ -32,7 +31,10 @@ export class ServerTest {
   #isRunning = false
   #failure: string | undefined
   #answer: Answer | undefined
+  #isReplaying = false
   #quickWrites = 0
+  /** When the late writes of the last seconds have ended. */
+  #lateMs: number[] = []
 
   constructor(host: string, port: number) {
     this.#pool = new pg.Pool({
@@ -67,14 +69,19 @@ export class ServerTest {
     return {
       waitedMs: isWaiting ? performance.now() - this.#startMs : 0,
       quickWrites: this.#quickWrites,
-      isReplaying: this.#answer?.replays === true && this.#failure === undefined,
+      lateWrites: this.#lateMs.length,
+      isReplaying: this.#isReplaying,
     }
   }
 
   /** Begins the next test, if it is due. `isUrgent`: a link is suspect, and a primary gets a write. */
   next(isUrgent: boolean): void {
-    const gapMs = isUrgent && this.#failure === undefined ? 0 : IDLE_GAP_MS
     if (!isUrgent) this.#quickWrites = 0
+    this.#lateMs = this.#lateMs.filter((ms) => performance.now() - ms < LATE_WINDOW_MS)
+    const isHarmless = this.#quickWrites >= HARMLESS_WRITES && this.#lateMs.length === 0
+    // A standby's answer must stay fresh, and costs no write.
+    const isIdle = !isUrgent || this.#failure !== undefined || (isHarmless && this.#answer?.writes)
+    const gapMs = isIdle ? IDLE_GAP_MS : 0
     if (this.#isRunning || performance.now() - this.#startMs < gapMs) return
     void this.#run(isUrgent ? TEXT : '')
   }
@@ -89,15 +96,19 @@ export class ServerTest {
     this.#isRunning = true
     this.#startMs = performance.now()
     try {
-      this.#answer = (await this.#pool.query<Answer>(TEST, [text])).rows[0]
+      const answer = (await this.#pool.query<Answer>(TEST, [text])).rows[0]!
+      // A promotion waits for the replay, which a query on the standby can hold up for half a minute.
+      this.#isReplaying = (answer.replayed ?? -1) >= (this.#answer?.received ?? Infinity)
+      this.#answer = answer
       this.#failure = undefined
     } catch (error) {
       this.#failure = (error as Error).message
+      this.#isReplaying = false
       // A server that refuses the test says nothing about its link.
       if (error instanceof pg.DatabaseError) this.#answer = undefined
     }
-    const isQuick = this.#failure === undefined && performance.now() - this.#startMs < LATE_MS
-    this.#quickWrites = text !== '' && isQuick ? this.#quickWrites + 1 : 0
+    if (performance.now() - this.#startMs >= LATE_MS) this.#lateMs.push(performance.now())
+    else if (text !== '' && this.#failure === undefined) this.#quickWrites++
     this.#isRunning = false
   }
 }

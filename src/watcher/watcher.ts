@@ -61,7 +61,7 @@ class Watcher {
     else this.#say('monitor', 'warn', 'the monitor does not have two data servers')
     this.#keepOnly(known.map(addressOf))
     const servers = known.map((server) => this.#measure(server, isSlowRound))
-    const { testsWrites, takeOut, keepOut, proven, disproven } = planOf(servers)
+    const { testsWrites, takeOut, keepOut, proven } = planOf(servers)
     for (const { test } of this.#gauges.values()) test.next(testsWrites)
     if (takeOut && (await this.#monitor.takeOut(takeOut))) {
       this.#log.warn(
@@ -70,7 +70,6 @@ class Watcher {
     }
     for (const server of isSlowRound ? keepOut : []) await this.#monitor.keepOut(server)
     for (const server of proven) await this.#monitor.noteProven(server)
-    if (disproven) await this.#monitor.noteDisproven(disproven)
   }
 
   #keepOnly(addresses: readonly string[]): void {
@@ -104,9 +103,8 @@ class Watcher {
     if (pings.failure !== undefined) say('warn', `cannot be measured: ${pings.failure}`)
     else if (link.isBlocked) say('warn', 'cannot be measured: a firewall drops pings')
     else if (link.isGood) say('info', 'is good')
-    else if (link.isBad && server.isProven) say('warn', 'is bad')
     else if (link.isBad)
-      say('warn', 'is not judged until it is good: it never was, or it has harmed no write')
+      say('warn', server.isProven ? 'is bad' : 'is not judged: it was never good')
     const subject = `test ${server.id}`
     if (test.failure === undefined) this.#said.delete(subject)
     else if (server.role !== null)

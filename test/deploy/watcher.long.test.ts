@@ -153,7 +153,8 @@ t.test('the watcher and the monitor', { skip, timeout: 900_000 }, async (t) => {
     const [primary, standby] = await pair()
     const before = await lastChange()
     let repair = await cutPath(rig.indexOf(standby), rig.hostOf(FIRST.monitor))
-    await finds(standby, 'is not judged')
+    await finds(standby, 'is bad')
+    await writes.goOn(50)
     await repair()
     t.equal(await lastChange(), before, "if the standby's bad link harms no write")
 

@@ -7,7 +7,12 @@ import { planOf, type Server, type TestResult } from '../../src/watcher/plan.ts'
 const SEEDS = Array.from({ length: 100 }, (_, i) => i + 1)
 const ONSET_MS = 20_000
 const END_MS = 50_000
-const LATE_WRITES: TestResult = { waitedMs: 1_000, quickWrites: 0, isReplaying: true }
+const LATE_WRITES: TestResult = {
+  waitedMs: 1_000,
+  quickWrites: 0,
+  lateWrites: 0,
+  isReplaying: true,
+}
 
 /** The round trip of a ping that is sent `ms` after the onset, or undefined if it is lost. */
 type Network = (ms: number, random: Random, isLarge: boolean) => number | undefined
@@ -109,6 +114,14 @@ t.test(
     t.same(actions({ networks: [down, good], watchesFromMs: ONSET_MS + 3_000 }), [])
   },
 )
+
+t.test('wants more than one late write from a bad link that was harmless', async (t) => {
+  const networks = [good, losing(0.2)] as const
+  const quickWrites = 100
+  t.equal(play({ networks, test: { quickWrites } }, 1), undefined)
+  t.match(play({ networks, test: { quickWrites, lateWrites: 3 } }, 1), { role: 'standby' })
+  t.match(play({ networks, test: { quickWrites, waitedMs: 3_000 } }, 1), { role: 'standby' })
+})
 
 t.test('keeps a server out only while its link is bad', async (t) => {
   const link = new Link(0)

@@ -32,21 +32,21 @@ BEGIN
   IF EXISTS (SELECT FROM pgautofailover.node WHERE (formationid, groupid) <> (NEW.formationid, NEW.groupid)) THEN
     RETURN NEW;
   END IF;
-  IF OLD.reportedstate = 'wait_primary' AND NEW.reportedstate = 'primary' THEN
+  IF OLD.reportedstate = 'wait_primary' AND NEW.reportedstate IN ('primary', 'apply_settings') THEN
     DELETE FROM aries.backlog;
     INSERT INTO aries.backlog VALUES (NEW.reportedlsn);
   ELSIF NEW.goalstate = 'secondary' THEN
     DELETE FROM aries.backlog WHERE lsn <= NEW.reportedlsn;
   END IF;
   IF OLD.goalstate = 'secondary' AND NEW.goalstate = 'prepare_promotion' AND NOT aries.is_standby_complete() THEN
-    RAISE 'the standby % is not promoted, because it may lack acknowledged writes; bring the primary back', NEW.nodename;
+    RAISE 'the standby % is not promoted while it may lack acknowledged writes; if the primary is lost for good, drop it with --force', NEW.nodename;
   END IF;
   -- A report that crosses a failover is judged by the roles from before it, and would let the old primary work alone.
   IF OLD.goalstate IN ('draining', 'demote_timeout', 'demoted', 'prepare_maintenance') AND NEW.goalstate IN ('wait_primary', 'primary') THEN
     RAISE 'the server % is being replaced, and does not go on as the primary', NEW.nodename;
   END IF;
   -- The monitor has no rule for a standby that fails while the primary begins to wait for it, and all writes would hang.
-  IF OLD.goalstate = 'primary' AND NEW.goalstate = 'primary' AND NEW.reportedstate = 'wait_primary' THEN
+  IF OLD.goalstate = 'primary' AND NEW.goalstate = 'primary' AND NEW.reportedstate IN ('wait_primary', 'apply_settings') THEN
     UPDATE pgautofailover.node SET goalstate = 'catchingup' WHERE goalstate = 'secondary' AND reportedstate = 'secondary' AND (NOT reportedpgisrunning
       OR health = 0 AND reporttime < now() - current_setting('pgautofailover.node_considered_unhealthy_timeout')::interval);
   END IF;
