@@ -7,6 +7,8 @@ const ANSWER_MS_MAX = 100
 const PAUSE_MS = 200
 /** After this silence, TCP's second retransmission is lost, too, and its third comes after more than a second. */
 const DOWN_MS = 600
+/** Random losses never cause such a silence. */
+const SILENT_MS = 2_000
 const RECENT_MS = 1_000
 const BAD_WINDOW_MS = 5_000
 const BAD_MISSES = 12
@@ -24,6 +26,8 @@ export interface Verdict {
   readonly isSuspect: boolean
   /** Many pings of the last seconds were lost or late. */
   readonly isBad: boolean
+  /** No large ping has been answered for seconds. */
+  readonly isSilent?: boolean
   /** The server is reached, but not by pings. */
   readonly isBlocked?: boolean
 }
@@ -73,6 +77,7 @@ export class Link {
       isGood: hasWindow && !isPaused && missesWithin(GOOD_WINDOW_MS) <= GOOD_MISSES_MAX,
       isSuspect:
         isPaused || (missesWithin(RECENT_MS) > 0 && missesWithin(BAD_WINDOW_MS) >= BAD_MISSES / 2),
+      isSilent: silentMs >= SILENT_MS,
       isBad: silentMs >= DOWN_MS || missesWithin(BAD_WINDOW_MS) >= BAD_MISSES,
     }
   }

@@ -6,6 +6,8 @@ import type { Server } from './plan.ts'
 /** A server returns when its link has not been bad for this time, or when the watcher has been away for as long. */
 const QUIET = '30 s'
 const OUT_MAX = '30 min'
+/** It bridges the time in which the servers report again, after the monitor's link has recovered. */
+const EXCUSE = '3 s'
 /** The schema, a function or the trigger is missing. */
 const NOT_SET_UP = ['3F000', '42883', '42704']
 const LOGIN_REFUSED = '28000'
@@ -60,6 +62,10 @@ export class Monitor {
 
   async keepOut({ id }: KnownServer): Promise<void> {
     await this.#pool.query('SELECT aries.prolong($1, $2)', [id, QUIET])
+  }
+
+  async excuse({ id }: KnownServer): Promise<void> {
+    await this.#pool.query('SELECT aries.excuse($1, $2)', [id, EXCUSE])
   }
 
   async noteProven({ id }: KnownServer): Promise<void> {

@@ -38,18 +38,21 @@ export interface Plan<S> {
   readonly takeOut: S | undefined
   readonly keepOut: readonly S[]
   readonly proven: readonly S[]
+  /** The monitor should not act on their failed health checks. */
+  readonly excused: readonly S[]
 }
 
 /** Before a server is taken out, the monitor checks once more that the other server can work alone. */
 export function planOf<S extends Server>(servers: readonly S[]): Plan<S> {
   const keepOut = servers.filter(({ isHeld, link }) => isHeld && link.isBad)
   const proven = servers.filter(({ isProven, link }) => !isProven && link.isGood)
+  const excused = excusedOf(servers)
   const primary = servers.find(({ role }) => role === 'primary')
   const standby = servers.find(({ role }) => role === 'standby')
   const suspect = servers.find(({ isProven, link }) => isProven && link.isSuspect)
   const other = suspect === primary ? standby : primary
   if (!primary || !standby || !suspect || !other?.link.isGood) {
-    return { keepOut, proven, testsWrites: false, takeOut: undefined }
+    return { keepOut, proven, excused, testsWrites: false, takeOut: undefined }
   }
   const { waitedMs, quickWrites, lateWrites } = primary.test
   const isClear = quickWrites < HARMLESS_WRITES || lateWrites >= LATE_WRITES || waitedMs >= STUCK_MS
@@ -58,7 +61,15 @@ export function planOf<S extends Server>(servers: readonly S[]): Plan<S> {
   return {
     keepOut,
     proven,
+    excused,
     testsWrites: true,
     takeOut: harms && isOtherReady ? suspect : undefined,
   }
+}
+
+/** If both links look bad, the monitor's own link probably is. A server that alone is silent may still be dead. */
+function excusedOf<S extends Server>(servers: readonly S[]): readonly S[] {
+  if (!servers.every(({ isProven, link }) => isProven && (link.isSuspect || link.isBad))) return []
+  const heard = servers.filter(({ link }) => !link.isSilent)
+  return heard.length > 0 ? heard : servers
 }

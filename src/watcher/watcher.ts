@@ -61,7 +61,7 @@ class Watcher {
     else this.#say('monitor', 'warn', 'the monitor does not have two data servers')
     this.#keepOnly(known.map(addressOf))
     const servers = known.map((server) => this.#measure(server, isSlowRound))
-    const { testsWrites, takeOut, keepOut, proven } = planOf(servers)
+    const { testsWrites, takeOut, keepOut, proven, excused } = planOf(servers)
     for (const { test } of this.#gauges.values()) test.next(testsWrites)
     if (takeOut && (await this.#monitor.takeOut(takeOut))) {
       this.#log.warn(
@@ -69,6 +69,7 @@ class Watcher {
       )
     }
     for (const server of isSlowRound ? keepOut : []) await this.#monitor.keepOut(server)
+    for (const server of excused) await this.#monitor.excuse(server)
     for (const server of proven) await this.#monitor.noteProven(server)
   }
 

@@ -193,6 +193,18 @@ t.test('the watcher and the monitor', { skip, timeout: 900_000 }, async (t) => {
     await setReadOnly('off')
   })
 
+  await t.test('a monitor that loses packets changes no role', async (t) => {
+    const [primary, standby] = await pair()
+    const before = await lastChange()
+    const repair = await losePackets(rig.indexOf(FIRST.monitor), 20)
+    for (const id of [primary, standby]) await finds(id, 'is bad')
+    await setMonitorPatience('DEFAULT')
+    await writes.goOn(400)
+    await setMonitorPatience("'10min'")
+    await repair()
+    t.equal(await lastChange(), before)
+  })
+
   await t.test('a standby whose replay waits for a lock is not promoted', async (t) => {
     const [primary, standby] = await pair()
     await psql(primary, 'CREATE TABLE locked AS SELECT 1')

@@ -1,7 +1,7 @@
 /** The watcher's pure core, with two links that a seeded simulation makes good or bad. */
 import t from 'tap'
 import { type Random, seededRandom } from '../../src/base/world.ts'
-import { Link, PING_GAP_MS } from '../../src/watcher/link.ts'
+import { Link, PING_GAP_MS, UNMEASURED, type Verdict } from '../../src/watcher/link.ts'
 import { planOf, type Server, type TestResult } from '../../src/watcher/plan.ts'
 
 const SEEDS = Array.from({ length: 100 }, (_, i) => i + 1)
@@ -121,6 +121,19 @@ t.test('wants more than one late write from a bad link that was harmless', async
   t.equal(play({ networks, test: { quickWrites } }, 1), undefined)
   t.match(play({ networks, test: { quickWrites, lateWrites: 3 } }, 1), { role: 'standby' })
   t.match(play({ networks, test: { quickWrites, waitedMs: 3_000 } }, 1), { role: 'standby' })
+})
+
+t.test('excuses servers while both links look bad, except one that alone is silent', async (t) => {
+  const lossy = { isGood: false, isSuspect: true, isBad: true }
+  const [silent, fine] = [{ ...lossy, isSilent: true }, UNMEASURED]
+  const excusedOf = (...links: Verdict[]): number[] => {
+    const common = { role: null, isHeld: false, isProven: true, test: LATE_WRITES }
+    return planOf(links.map((link, id) => ({ ...common, link, id }))).excused.map(({ id }) => id)
+  }
+  t.same(excusedOf(lossy, lossy), [0, 1])
+  t.same(excusedOf(silent, silent), [0, 1])
+  t.same(excusedOf(silent, lossy), [1])
+  t.same(excusedOf(lossy, fine), [])
 })
 
 t.test('keeps a server out only while its link is bad', async (t) => {

@@ -11,6 +11,9 @@ CREATE TABLE IF NOT EXISTS aries.holds (nodeid bigint PRIMARY KEY, ends timestam
 -- The servers whose link the watcher has seen in good order.
 CREATE TABLE IF NOT EXISTS aries.proven_links (nodeid bigint PRIMARY KEY);
 
+-- Until `ends`, a failed health check of a server may be the fault of the monitor's own link.
+CREATE TABLE IF NOT EXISTS aries.excuses (nodeid bigint PRIMARY KEY, ends timestamptz NOT NULL);
+
 CREATE OR REPLACE FUNCTION aries.is_held(id bigint) RETURNS boolean LANGUAGE sql AS $$
   SELECT EXISTS (SELECT FROM aries.holds WHERE nodeid = id AND ends > clock_timestamp())
 $$;
@@ -49,6 +52,11 @@ BEGIN
   IF OLD.goalstate = 'primary' AND NEW.goalstate = 'primary' AND NEW.reportedstate IN ('wait_primary', 'apply_settings') THEN
     UPDATE pgautofailover.node SET goalstate = 'catchingup' WHERE goalstate = 'secondary' AND reportedstate = 'secondary' AND (NOT reportedpgisrunning
       OR health = 0 AND reporttime < now() - current_setting('pgautofailover.node_considered_unhealthy_timeout')::interval);
+  END IF;
+  -- A failover that is led over a bad link would stop a healthy primary, and take many seconds.
+  IF NEW.health = 0 AND NEW.reporttime > now() - interval '1 min'
+    AND EXISTS (SELECT FROM aries.excuses WHERE nodeid = NEW.nodeid AND ends > clock_timestamp()) THEN
+    NEW.health := 1;
   END IF;
   -- The monitor does the rest by its own rules: the primary does not wait for a standby that does not run, and no failover chooses it.
   IF NEW.goalstate IN ('secondary', 'catchingup') AND aries.is_held(NEW.nodeid) THEN
@@ -94,6 +102,13 @@ END $$;
 CREATE OR REPLACE FUNCTION aries.prolong(server bigint, duration interval) RETURNS void LANGUAGE sql AS $$
   UPDATE aries.holds SET ends = least(latest, clock_timestamp() + duration) WHERE nodeid = server AND aries.is_held(server)
 $$;
+
+CREATE OR REPLACE FUNCTION aries.excuse(server bigint, duration interval) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+  INSERT INTO aries.excuses VALUES (server, clock_timestamp() + duration) ON CONFLICT (nodeid) DO UPDATE SET ends = excluded.ends;
+  -- The update runs the guard for a check that has failed already.
+  UPDATE pgautofailover.node SET nodeid = nodeid WHERE nodeid = server AND health = 0;
+END $$;
 
 -- Lets the other server work alone, if that is safe: a primary hands over, and a standby leaves the synchronous set.
 CREATE OR REPLACE FUNCTION aries.take_out(server bigint, duration interval, longest interval) RETURNS boolean LANGUAGE plpgsql AS $$
