@@ -70,7 +70,7 @@ export class Checkup {
   readonly #own: OwnWork
   readonly #nodes = new NodeWork()
   readonly #probes = new Probes()
-  readonly #paths: Paths
+  #paths: Paths
   readonly #cutOffs = new CutOffs()
   readonly #lateness = new Lateness()
   readonly #lateOthers = new LateOthers()
@@ -134,6 +134,8 @@ export class Checkup {
   /** An operator says that the member is well. */
   reset(): void {
     this.#verdict.reset()
+    // Slow probes from before the repair would make it sick again, without any new bad work.
+    this.#paths = new Paths(this.#self.role)
   }
 
   /** Call it every `ROUND_MS`. `others`: all other members of the cluster. */

@@ -6,6 +6,7 @@ import {
   runBadPath,
   runLossyOrders,
   runQuietSite,
+  runRepair,
   runSecondFault,
   runSmallSite,
   runStoreFailover,
@@ -75,6 +76,10 @@ t.test('the node of that machine leaves soon after the store has failed over', a
 t.test('a node that is out does not excuse the late commits of another node', async (t) => {
   const seconds = runSecondFault(1)
   t.ok(seconds <= 15, `after ${seconds} s`)
+})
+
+t.test('a node that is repaired and undrained does not get sick from its old probes', async (t) => {
+  t.same([1, 2, 3, 4, 5].filter(runRepair), [])
 })
 
 t.test('a quiet node leaves at the second flap of its link, or soon after', async (t) => {

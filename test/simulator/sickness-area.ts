@@ -218,6 +218,22 @@ export function runSecondFault(seed: number): number {
   return (run.clock.nowMs() - beganMs) / 1_000
 }
 
+/** A node has left for its lossy link. An operator repairs the link, and undrains the node. Returns whether it gets sick again. */
+export function runRepair(seed: number): boolean {
+  const run = new Run(new Draw(seededRandom(seed)), SMALL_SITE)
+  const { machine, checkup } = run.members.nodes.at(-1)!
+  run.pass(WARM_MS)
+  const repair = begin(run, machine, 'loss', 20)
+  run.pass(FAULT_MS, () => checkup.sickness === 'out')
+  // Towards the end of its pause, the node probes its peers again.
+  run.pass(2 * FAULT_MS)
+  repair()
+  run.pass(1_000)
+  checkup.reset()
+  run.pass(WARM_MS, () => checkup.sickness !== undefined)
+  return checkup.sickness !== undefined
+}
+
 /**
  * Each of two requests a second creates a worker. One machine loses that share of its packets, and has a node but no front.
  * Returns the seconds until that node leaves.
