@@ -1,4 +1,6 @@
 /** The results of the benchmark `year`. */
+
+import { spreadOf, withSpread } from '../../../loadtest/rounds.ts'
 import {
   cellOf,
   type Play,
@@ -21,6 +23,24 @@ export function wholeYear(folder: string): Published<Play> {
   )
 }
 
+/** A row for each case, from the newest of the files `year-store-….json` that has it, with the mean, the lowest and the highest of its tries. */
+function storePart(folder: string): string[] {
+  const { reports } = new Results<Play>(folder, 'year')
+  const own = reports.filter(({ file }) => file.startsWith('year-store-'))
+  const programs = ['workers', 'orders'] as const
+  const cases = new Map(own.flatMap(({ rows }) => [...Map.groupBy(rows, titleOf)]))
+  const rows = Array.from(cases, ([title, plays]) => [
+    `${title}${plays.every(({ isHealed }) => isHealed) ? '' : ' (**does not always heal**)'}`,
+    `${plays.length}`,
+    ...programs.map((name) => {
+      const seconds = plays.map(({ harm }) => harm[name]?.outageSeconds ?? 0)
+      const mean = seconds.reduce((sum, each) => sum + each) / seconds.length
+      return withSpread(mean, spreadOf(seconds), (value) => value.toFixed(1))
+    }),
+  ]).sort(([a], [b]) => a!.localeCompare(b!))
+  return [figuresTable([['event', 'tries', ...programs], ...rows]), originsOf(own)]
+}
+
 export function yearParts(folder: string): Record<string, string[]> {
   const report = wholeYear(folder)
   const drawn = report.rows
@@ -34,6 +54,7 @@ export function yearParts(folder: string): Record<string, string[]> {
   return {
     planned: [failures.join('\n') || 'None.'],
     year: [figuresTable(tableOf(report.rows)), originsOf([report])],
+    store: storePart(folder),
     drawn: [figuresTable([['event', ...PROGRAM_NAMES], ...drawn])],
   }
 }
