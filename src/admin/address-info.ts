@@ -39,6 +39,8 @@ export interface AddressMove {
   readonly ended: Partial<Record<EndedKind, number>>
   /** How long the sessions that moved were without a front. */
   readonly pauseMs: number
+  /** Only with `front.passOn`: for how long the old holder finished connections after the move. */
+  readonly finishedMs?: number
   /** Why it did not move. */
   readonly failure: string | null
 }
@@ -71,6 +73,7 @@ export function addressMoveText({
   moved,
   ended,
   pauseMs,
+  finishedMs,
   failure,
 }: AddressMove): string {
   if (failure !== null) return `  ${address} did not move: ${harmless(failure)}`
@@ -82,10 +85,16 @@ export function addressMoveText({
       ? ''
       : ` with ${movedText.join(', ')}, after a pause of ${milliseconds(pauseMs)}`
   const endedLines = ENDED_KINDS.flatMap((kind) => {
-    const [noun, how] = ENDED[kind]
+    const [noun, usual] = ENDED[kind]
+    const isLate = kind === 'response' && finishedMs !== undefined
+    const how = isLate ? 'reset, because its time was over, or passing on has failed' : usual
     return ended[kind] ? [`    ${count(ended[kind], noun)} did not move: ${how}`] : []
   })
-  return [`  ${address} moved to ${to}${along}`, ...endedLines].join('\n')
+  const passed =
+    finishedMs === undefined
+      ? []
+      : [`    ${to} passed the packets of old connections on for ${milliseconds(finishedMs)}`]
+  return [`  ${address} moved to ${to}${along}`, ...passed, ...endedLines].join('\n')
 }
 
 /** One address, as `aries status` and the page show it. */

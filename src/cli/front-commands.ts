@@ -25,7 +25,9 @@ export function drainFront(
     const progress = async (): Promise<string> => {
       const { addresses = [] } = (await client.call('front')).status
       const held = addresses.filter(({ holder }) => holder === id)
-      const connections = held.reduce((sum, each) => sum + each.connections, 0)
+      const connections = addresses.reduce((sum, each) => sum + each.connections, 0)
+      if (held.length === 0 && connections > 0)
+        return `${id} holds no address any more, and finishes ${count(connections, 'connection')}; --finish-timeout shortens the wait`
       return `${id} waits for running responses, and then hands over ${count(connections, 'connection')}; --finish-timeout shortens the wait`
     }
     return withProgress(progress, () => client.call('drainFront', { id, ...options }))

@@ -303,6 +303,16 @@ class RunningFront implements Running {
     }
   }
 
+  /** After a crash or a second signal, the old connections of a virtual IP get no more time than other responses. */
+  #addressLimits(sinceMs: number): WaitLimits {
+    const limits = this.#waitLimits(sinceMs)
+    const { front } = this.#member.config
+    if (!front.passOn || (this.#stopPace ?? 'patient') === 'patient') return limits
+    const endMs = this.#front.beginWait().sinceMs + front.drainTimeoutMs
+    const leftMs = Math.max(0, endMs - performance.now())
+    return { ...limits, deadlineLeftMs: Math.min(leftMs, limits.deadlineLeftMs ?? leftMs) }
+  }
+
   #countReplaced(report: ReplacedReport): ReplacedOrders {
     const front = this.#front
     front.replaced.add(report, front.traffic())
@@ -384,7 +394,8 @@ class RunningFront implements Running {
           impairment: () => this.#impairment,
           backends: () => this.#backends(),
           isAlive: (id: string) => gossip.member(id)?.state === 'alive',
-          isOverdue: (sinceMs: number) => this.#waitLimits(sinceMs).deadlineLeftMs === 0,
+          waitLimits: (sinceMs: number) => this.#addressLimits(sinceMs),
+          replacedResponses: () => this.#front.replaced.responses,
           onUndrain: () => this.#member.sickWatch.reset(),
           onDrain: (isDraining: boolean) => {
             this.#isDrained = isDraining

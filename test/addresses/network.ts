@@ -1,5 +1,7 @@
 /** What real networks have besides one switch. All but `addOuter` and `unplug` need nftables. */
 import { execFileSync } from 'node:child_process'
+import { existsSync, writeFileSync } from 'node:fs'
+import { SWITCH_ADDRESS } from '../helpers/machines.ts'
 import type { Rig } from './rig.ts'
 
 /** In the network of `addOuter`. */
@@ -35,11 +37,17 @@ export function addOuter(rig: Rig): Repair {
   }
 }
 
-/** The clients of the IPv4 address get other ports on their way, so only packets that the NAT accepts reach them. */
+/** The clients of the address get other ports on their way, so only packets that the NAT accepts reach them. */
 export function translateClients(address: string): void {
-  const rule = `ip daddr ${address} meta l4proto tcp masquerade to :20000-29999`
+  // With the module br_netfilter, the switch would also translate what one front passes to another.
+  for (const tables of ['iptables', 'ip6tables']) {
+    const setting = `/proc/sys/net/bridge/bridge-nf-call-${tables}`
+    if (existsSync(setting)) writeFileSync(setting, '0')
+  }
+  const family = address.includes(':') ? 'ip6' : 'ip'
+  const rule = `${family} daddr ${address} meta l4proto tcp masquerade to :20000-29999`
   execFileSync('nft', [
-    `table ip router { chain out { type nat hook postrouting priority 100; ${rule}; }; }`,
+    `table ${family} router { chain out { type nat hook postrouting priority 100; ${rule}; }; }`,
   ])
 }
 
@@ -53,6 +61,45 @@ export function addFirewalls(rig: Rig): void {
       'nft',
       `table inet host { chain in { type filter hook input priority 0; ${rules}; }; }`,
     )
+  }
+}
+
+/** The switch drops what the front sends from an address that is neither its own nor one of `allowed`. */
+export function checkSources(rig: Rig, id: string, allowed: readonly string[]): Repair {
+  const rule = `iifname ${cableOf(rig, id, 'inner')} ip saddr != { ${[rig.hostOf(id), ...allowed]} } drop`
+  execFileSync('nft', [
+    `table bridge guard { chain in { type filter hook prerouting priority 0; ${rule}; }; }`,
+  ])
+  return () => void execFileSync('nft', ['delete table bridge guard'])
+}
+
+/**
+ * Adds a machine for clients, with the switch as its router. `on`: what to put before its commands. After `narrow`, the
+ * router refuses large packets to it, and says so by ICMP.
+ */
+export async function addNarrowPath(rig: Rig): Promise<{ on: string[]; narrow(): void }> {
+  const i = await rig.machines.add()
+  const on = rig.machines.on(i)
+  const far = (line: string) => execFileSync(on[0]!, [...on.slice(1), 'ip', ...line.split(' ')])
+  ip(`link set cable${i} nomaster`)
+  ip(`address add 10.75.0.254/24 dev cable${i}`)
+  ip(`address add fd75::fe/64 dev cable${i} nodad`)
+  far('address flush dev eth0 scope global')
+  far('address add 10.75.0.1/24 dev eth0')
+  far('address add fd75::1/64 dev eth0 nodad')
+  for (const gateway of ['10.75.0.254', 'fd75::fe']) far(`route add default via ${gateway}`)
+  for (const path of ['ipv4/ip_forward', 'ipv6/conf/all/forwarding'])
+    writeFileSync(`/proc/sys/net/${path}`, '1')
+  for (const id of rig.ids) {
+    rig.run(id, 'ip', 'route', 'add', '10.75.0.0/24', 'via', SWITCH_ADDRESS)
+    rig.run(id, 'ip', 'route', 'add', 'fd75::/64', 'via', 'fd77::fe')
+  }
+  return {
+    on,
+    narrow() {
+      for (const net of ['10.75.0.1/32', 'fd75::1/128'])
+        ip(`route add ${net} dev cable${i} mtu lock 1280`)
+    },
   }
 }
 

@@ -69,6 +69,7 @@ export interface Move {
   readonly moved: Readonly<Record<string, number>>
   readonly ended: Readonly<Record<string, number>>
   readonly pauseMs: number
+  readonly finishedMs?: number
   readonly failure: string | null
 }
 
@@ -296,6 +297,13 @@ export class Rig {
   /** The fronts whose machines have the address. */
   machinesWith(address: string): string[] {
     return this.ids.filter((id) => this.run(id, 'ip', '-br', 'address').includes(` ${address}/`))
+  }
+
+  /** The tables, rules and routes that Aries has on the machine of a front. Needs nftables. */
+  tracesAt(id: string): string[] {
+    const script =
+      'nft list tables; for v in 4 6; do ip -$v rule; ip -$v route show table all; done'
+    return this.run(id, 'sh', '-c', script).match(/^.*(aries_|(lookup|table) 7500).*$/gm) ?? []
   }
 
   /** Resolves with the front that has the address, when exactly one machine has it. */

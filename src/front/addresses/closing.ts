@@ -69,14 +69,14 @@ export class ClosingSockets {
     }
   }
 
-  filesAt(address: string): number[] {
+  filesAt(address: string, isWanted?: (tracked: Tracked, fd: number) => boolean): number[] {
     return [...this.#kept].flatMap(([fd, { tracked }]) =>
-      tracked.ends.address === address ? [fd] : [],
+      tracked.ends.address === address && isWanted?.(tracked, fd) !== false ? [fd] : [],
     )
   }
 
-  take(address: string): (Parked & Pick<Kept, 'tracked'>)[] {
-    return this.filesAt(address).map((fd) => {
+  take(...which: Parameters<ClosingSockets['filesAt']>): (Parked & Pick<Kept, 'tracked'>)[] {
+    return this.filesAt(...which).map((fd) => {
       const { tracked } = this.#kept.get(fd)!
       const { ends, listener } = tracked
       this.#kept.delete(fd)

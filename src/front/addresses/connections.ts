@@ -20,11 +20,14 @@ import {
   type OlderResponse,
   type ParkedHere,
   type Room,
+  type Scope,
 } from './departure.ts'
+import { Finishing } from './finishing.ts'
 import { type Carried, type Owners, resume } from './parked.ts'
+import type { Due } from './passing.ts'
 import { admit } from './system/conntrack.ts'
 import { libc } from './system/libc.ts'
-import { dropSyns } from './system/syn-filter.ts'
+import { dropAll, dropSyns, removeFilter } from './system/socket-filters.ts'
 import { abort, forget, freeze, keepSending, restore, thaw } from './system/tcp-repair.ts'
 import { movableHandshake } from './tls/handshake.ts'
 import { Tracker } from './tracker.ts'
@@ -66,6 +69,10 @@ interface Outgoing {
   step: Promise<unknown>
   /** While a command moves the address, new clients are served. Their streams must not be open when it goes. */
   ending?: NodeJS.Timeout
+  /** Packets are passed on, so they still reach the sockets that are frozen. */
+  readonly isReached: boolean
+  /** Set when the address has moved before the connections. */
+  readonly finishing?: Finishing
 }
 
 export class AddressConnections implements ClientWatcher {
@@ -112,13 +119,14 @@ export class AddressConnections implements ClientWatcher {
   readonly methods = {
     connectionChanges: () => this.#tracker.changes(),
     /** Resets the connections that are still here. */
-    cut: async ({ address }: At): Promise<void> => {
-      for (const { fd, tracked } of this.#closing.take(address)) {
+    cut: async ({ address, targetIps }: At & Scope): Promise<void> => {
+      const scope = this.#departure({ address, targetIps })
+      for (const { fd, tracked } of this.#closing.take(address, scope.covers)) {
         keepSending(fd)
         abort(fd)
         this.#tracker.remove(tracked)
       }
-      const streams = this.#tracker.at(address).map(({ stream }) => stream!)
+      const streams = scope.open().map(({ stream }) => stream!)
       const closed = streams.map((stream) => new Promise((done) => stream.once('close', done)))
       for (const stream of streams) {
         keepSending(handleOf(stream).fd ?? -1)
@@ -129,18 +137,13 @@ export class AddressConnections implements ClientWatcher {
 
     // At the front that gives the address away.
 
-    hasOlderResponse: ({ address, ...wanted }: At & OlderResponse): boolean =>
-      hasOlderResponse(this.#tracker.at(address), wanted),
-    awaitResponses: ({
-      address,
-      timeoutMs,
-      slowMs,
-      queueBytesMax,
-    }: Step & Room & { slowMs: number }) => {
-      const deps = { ...this.#deps, tracker: this.#tracker, closing: this.#closing }
-      const departure = new Departure(deps, address, queueBytesMax)
-      const step = departure.awaitResponses(timeoutMs, slowMs)
-      this.#outgoing.set(address, { departure, frozen: [], step })
+    hasOlderResponse: (params: At & Scope & OlderResponse): boolean =>
+      hasOlderResponse(this.#departure(params).open(), params),
+    awaitResponses: (params: Step & Room & Scope & { slowMs: number }) => {
+      const departure = this.#departure(params)
+      const step = departure.awaitResponses(params.timeoutMs, params.slowMs)
+      const isReached = params.targetIps !== undefined
+      this.#outgoing.set(params.address, { departure, frozen: [], step, isReached })
       return step
     },
     hurry: ({ address }: At): void => this.#outgoing.get(address)?.departure.hurry(),
@@ -164,16 +167,57 @@ export class AddressConnections implements ClientWatcher {
     /** The address is gone. Undefined: all are frozen. */
     freeze: ({ address }: At): Batch | undefined => this.#freezeBatch(this.#outgoing.get(address)!),
     /** The move has failed, and the address is back. */
-    stay: async ({ address }: At): Promise<void> => {
-      const outgoing = this.#endDeparture(address)
-      if (outgoing === undefined) return
-      await outgoing.step.catch(() => {})
-      await outgoing.departure.stop()
-      await this.#resumeAll(outgoing.frozen, ({ fd }) => thaw(fd))
-      await this.#resumeAll(outgoing.departure.parked, () => {})
-    },
+    stay: ({ address }: At): Promise<void> => this.#stay(address),
     /** The other front was told to go on. */
     departed: ({ address }: At): void => this.#forgetAll(this.#endDeparture(address)?.frozen),
+
+    // At the same front, if packets are passed on. `leaver.ts` has the order.
+
+    /** Lets new connections send without their address, and with `address` also those that are open there. */
+    keepAnswering: ({ address }: Partial<At>): void => {
+      for (const { fd, port } of this.#deps.listeners.sockets()) if (port !== 0) keepSending(fd)
+      if (address === undefined) return
+      for (const { stream } of this.#tracker.at(address)) keepSending(handleOf(stream!).fd ?? -1)
+      for (const fd of this.#closing.filesAt(address)) keepSending(fd)
+    },
+    /** `followed` comes after each batch. */
+    finish: (params: At & Room & { due: Due }) => {
+      const { address, due } = params
+      if (!this.#outgoing.has(address)) {
+        const departure = this.#departure(params)
+        const finishing = new Finishing(departure)
+        const step = Promise.resolve()
+        this.#outgoing.set(address, { departure, finishing, frozen: [], step, isReached: true })
+      }
+      return this.#step(address, async (outgoing) => {
+        const { departure, finishing } = outgoing
+        await finishing!.step(due)
+        for (const each of departure.parked.splice(0)) {
+          if (departure.fits(each.fd)) departure.parked.push(each)
+          else {
+            departure.refuse(each.tracked)
+            this.#resume(each)
+          }
+        }
+        return { batch: this.#freezeBatch(outgoing), isDone: departure.isDone }
+      })
+    },
+    followed: ({ address, isRefused }: At & { isRefused: boolean }): void => {
+      const { departure, frozen } = this.#outgoing.get(address)!
+      if (!isRefused) this.#forgetAll(frozen.splice(0))
+      for (const each of frozen.splice(0)) {
+        departure.refuse(each.tracked)
+        this.#wake(each, thawReached)
+      }
+    },
+    /** `isBack`: the address is here again, so the open connections go on. */
+    finished: async ({ address, isBack }: At & { isBack: boolean }) => {
+      const { departure } = this.#outgoing.get(address) ?? {
+        departure: this.#departure({ address }),
+      }
+      await this.#stay(address)
+      return departure.outcome(isBack ? [] : departure.open())
+    },
 
     // At the front that gets it.
 
@@ -181,14 +225,25 @@ export class AddressConnections implements ClientWatcher {
     restore: ({ address, packed }: At & Pick<Batch, 'packed'>): number => {
       const incoming = this.#incoming.get(address) ?? []
       this.#incoming.set(address, incoming)
-      const bytes = Buffer.from(packed.buffer, packed.byteOffset, packed.length)
-      const batch = packr.unpack(bytes) as Carried[]
-      this.#checkRoom(batch, incoming.length)
-      admit(
-        batch.map(({ ends }) => ends),
-        ADMITTED_SECONDS,
-      )
+      const batch = this.#admit(packed, incoming.length)
       return batch.filter((carried) => !this.#restore(carried, incoming)).length
+    },
+    /**
+     * The address is here already, so the connections go on at once. Returns how many are lost. A text: why none was taken,
+     * and nothing was sent to any client.
+     */
+    follow: ({ packed }: At & Pick<Batch, 'packed'>): number | string => {
+      const restored: ParkedHere[] = []
+      let batch: Carried[] = []
+      try {
+        batch = this.#admit(packed, 0)
+        for (const carried of batch) this.#restore(carried, restored, true)
+      } catch (thrown) {
+        this.#forgetAll(restored)
+        return (thrown as Error).message
+      }
+      for (const each of restored) this.#wake(each, () => thawReached(each, each.carried.tcp))
+      return batch.length - restored.length
     },
     arrive: ({ address }: At): Promise<void> =>
       this.#resumeAll(this.#takeIncoming(address), ({ fd, carried }) => thaw(fd, carried.tcp)),
@@ -198,6 +253,20 @@ export class AddressConnections implements ClientWatcher {
   /** The shard ends. */
   close(): void {
     this.#closing.close()
+  }
+
+  #departure({ address, queueBytesMax, targetIps }: At & Partial<Room> & Scope): Departure {
+    const deps = { ...this.#deps, tracker: this.#tracker, closing: this.#closing }
+    return new Departure(deps, address, queueBytesMax, targetIps)
+  }
+
+  async #stay(address: string): Promise<void> {
+    const outgoing = this.#endDeparture(address)
+    if (outgoing === undefined) return
+    await outgoing.step.catch(() => {})
+    await outgoing.departure.stop()
+    await this.#resumeAll(outgoing.frozen, outgoing.isReached ? thawReached : ({ fd }) => thaw(fd))
+    await this.#resumeAll(outgoing.departure.parked.splice(0), () => {})
   }
 
   #step<T>(address: string, run: (outgoing: Outgoing) => Promise<T>): Promise<T> {
@@ -224,13 +293,14 @@ export class AddressConnections implements ClientWatcher {
     }
   }
 
-  #freezeBatch({ departure: { parked }, frozen }: Outgoing): Batch | undefined {
+  #freezeBatch({ departure: { parked }, frozen, isReached }: Outgoing): Batch | undefined {
     const batch: Carried[] = []
     let bytes = 0
     while (parked.length > 0 && batch.length < BATCH.connections && bytes < BATCH.bytes) {
       const each = parked.shift()!
       const { carried } = each
       frozen.push(each)
+      if (isReached) dropAll(each.fd)
       carried.tcp = freeze(each.fd, carried.unread)
       if (carried.tcp === undefined) {
         // Its owner learns how it has ended.
@@ -244,6 +314,18 @@ export class AddressConnections implements ClientWatcher {
     // A copy: the packer's buffer is larger, and all of it would be sent to the main thread.
     const packed = new Uint8Array(packr.pack(batch))
     return { packed, kinds: batch.map(({ content }) => content.kind) }
+  }
+
+  /** Throws unless the shard takes all of the batch. */
+  #admit(packed: Uint8Array, restored: number): Carried[] {
+    const bytes = Buffer.from(packed.buffer, packed.byteOffset, packed.length)
+    const batch = packr.unpack(bytes) as Carried[]
+    this.#checkRoom(batch, restored)
+    admit(
+      batch.map(({ ends }) => ends),
+      ADMITTED_SECONDS,
+    )
+    return batch
   }
 
   #checkRoom(batch: readonly Carried[], restored: number): void {
@@ -266,9 +348,9 @@ export class AddressConnections implements ClientWatcher {
     }
   }
 
-  #restore(carried: Carried, incoming: ParkedHere[]): boolean {
+  #restore(carried: Carried, incoming: ParkedHere[], isReached = false): boolean {
     try {
-      const fd = restore(carried.ends, carried.tcp!)
+      const fd = restore(carried.ends, carried.tcp!, isReached)
       incoming.push({ fd, carried, tracked: this.#tracker.add(carried) })
       return true
     } catch (error) {
@@ -328,6 +410,11 @@ export class AddressConnections implements ClientWatcher {
       this.#tracker.remove(tracked)
     }
   }
+}
+
+function thawReached({ fd }: ParkedHere, restored?: Carried['tcp']): void {
+  removeFilter(fd)
+  thaw(fd, restored)
 }
 
 /** Clients that have sent something wait for an answer. */

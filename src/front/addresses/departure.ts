@@ -1,4 +1,4 @@
-/** The connections of one shard at an address that is about to move. Its methods are called in their order. */
+/** The connections of one shard at an address that is about to move. Its steps are called in their order. */
 import type { Duplex } from 'node:stream'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { TLSSocket } from 'node:tls'
@@ -31,6 +31,14 @@ export interface Room {
   readonly queueBytesMax: number | undefined
 }
 
+export interface Scope {
+  /**
+   * The addresses of the target's machine, if it passes packets on. Then the move is only about the connections whose
+   * packets cannot be passed: those of these clients, and those that are tied to this machine.
+   */
+  readonly targetIps?: readonly string[] | undefined
+}
+
 export interface ParkedHere extends Parked {
   readonly tracked: Tracked
 }
@@ -46,6 +54,9 @@ export class Departure {
   readonly #deps: DepartureDeps
   readonly #address: string
   readonly #queueBytesMax: number | undefined
+  readonly #targetIps: Scope['targetIps']
+  /** The ends of the connections that the target has refused, or could not restore. */
+  readonly #refused = new WeakSet<Tracked['ends']>()
   /** Whether a NAT rule of this machine applies to a connection. Undefined: it has no such rules. */
   readonly #translated = isTracking() ? new WeakMap<Tracked, boolean>() : undefined
   /** Connections whose event stream or WebSocket was ended, and until when their clients are waited for. */
@@ -54,19 +65,32 @@ export class Departure {
   readonly #shed = new Map<Tracked, EndedKind>()
   /** Connections that are parked after their running request. */
   readonly #leaving = new Map<Tracked, Http1Connection>()
-  readonly #parking: Promise<void>[] = []
+  readonly #parking = new Set<Promise<void>>()
   /** Connections that were reset in place of being parked. */
   readonly #failed: Tracked[] = []
   /** The paths at which a stream has taken longer than a move waits in all, and none has ended sooner. */
   readonly #longPaths = new Set<string>()
   #isHurried = false
 
-  /** `queueBytesMax`: see `Room`. */
-  constructor(deps: DepartureDeps, address: string, queueBytesMax: number | undefined) {
+  /** `queueBytesMax`: see `Room`. `targetIps`: see `Scope`. */
+  constructor(
+    deps: DepartureDeps,
+    address: string,
+    queueBytesMax: number | undefined,
+    targetIps?: readonly string[],
+  ) {
     this.#deps = deps
     this.#address = address
     this.#queueBytesMax = queueBytesMax
+    this.#targetIps = targetIps
   }
+
+  /** Whether this move is about the connection. */
+  readonly covers = (tracked: Tracked, fd?: number): boolean =>
+    tracked.ends.address === this.#address &&
+    (this.#targetIps === undefined ||
+      this.#targetIps.includes(tracked.ends.client) ||
+      this.#isTiedHere(tracked, fd))
 
   /**
    * Waits for the responses that are running now, while clients are served as usual. A connection whose response takes
@@ -89,7 +113,7 @@ export class Departure {
       for (const [tracked, { ageMs }] of all) {
         if (ageMs < slowMs) continue
         longestMs = Math.max(longestMs, ageMs)
-        if (this.#mayMove(tracked)) this.#leave(tracked)
+        if (this.mayMove(tracked)) this.leave(tracked)
       }
       if (!hasLookedAgain && performance.now() - startMs > slowMs) {
         hasLookedAgain = true
@@ -135,7 +159,7 @@ export class Departure {
    * `overtimeMs` are only for running responses.
    */
   async settle(timeoutMs: number, overtimeMs: number): Promise<void> {
-    let waiting = this.#open()
+    let waiting = this.open()
     const isSettledNow = (): boolean => {
       const sessions = this.#shedNew()
       waiting = waiting.filter((tracked) => this.#isUnsettled(tracked, sessions))
@@ -146,7 +170,7 @@ export class Departure {
         overtimeMs,
         () => isSettledNow() || this.#isHurried || this.#running().length === 0,
       )
-    waiting = this.#open()
+    waiting = this.open()
     let neededMs = 0
     await poll(timeoutMs - overtimeMs, (ms) => {
       this.endStreams()
@@ -161,33 +185,26 @@ export class Departure {
   endStreams(): void {
     const { engine, tracker } = this.#deps
     const untilMs = performance.now() + LAST_RESPONSE_MS
-    for (const tracked of this.#open()) {
+    for (const tracked of this.open()) {
       for (const exchange of httpOf(tracked)?.exchanges ?? []) {
         if (exchange.endEventStream()) this.#told.set(tracked, { kind: 'stream', untilMs })
       }
     }
     for (const tunnel of engine.tunnels) {
       const tracked = tracker.of(connectionOf(tunnel.client))
-      if (tracked?.ends.address !== this.#address || !tunnel.dismiss()) continue
+      if (!tracked || !this.covers(tracked) || !tunnel.dismiss()) continue
       this.#told.set(tracked, { kind: 'tunnel', untilMs })
     }
   }
 
   /** Parks the sessions. Afterwards, no connection is parked any more. */
   async park(): Promise<void> {
-    const { sessions } = this.#deps
     this.#stay()
-    const moving = this.#sessions().filter(([each, one]) => this.#mayMove(each) && isSettled(one))
-    const prepared = sessions.prepareHandOver(moving.map(([, session]) => session))
-    await Promise.race([prepared, sleep(HOSTS_TIMEOUT_MS, undefined, { ref: false })])
-    for (const [tracked, session] of moving) {
-      if (tracked.stream && isSettled(session)) this.#park(tracked, takeSession(sessions, session))
-    }
-    await this.stop()
+    await this.parkSessions(this.sessions())
     const { closing, tracker } = this.#deps
-    for (const each of [...this.parked.splice(0), ...closing.take(this.#address)]) {
+    for (const each of [...this.parked.splice(0), ...closing.take(this.#address, this.covers)]) {
       const mayMove = this.#queueBytesMax !== undefined && !this.#isTiedHere(each.tracked, each.fd)
-      if (mayMove && this.#fits(each.fd)) this.parked.push(each)
+      if (mayMove && this.fits(each.fd)) this.parked.push(each)
       else {
         abort(each.fd)
         tracker.remove(each.tracked)
@@ -196,15 +213,79 @@ export class Departure {
     }
   }
 
+  /** Parks those that can move. Resolves when all that is being parked is in `parked`. */
+  async parkSessions(all: readonly (readonly [Tracked, ClientSession])[]): Promise<void> {
+    const { sessions } = this.#deps
+    const moving = all.filter(([each, one]) => each.stream && this.mayMove(each) && isSettled(one))
+    const prepared = sessions.prepareHandOver(moving.map(([, session]) => session))
+    await Promise.race([prepared, sleep(HOSTS_TIMEOUT_MS, undefined, { ref: false })])
+    for (const [tracked, session] of moving) {
+      if (tracked.stream && isSettled(session)) this.#park(tracked, takeSession(sessions, session))
+    }
+    await Promise.all(this.#parking)
+  }
+
+  /** Parks some of the closing sockets that can move. */
+  parkClosing(countMax: number): void {
+    let count = 0
+    const mayMove = (tracked: Tracked, fd: number): boolean =>
+      this.#queueBytesMax !== undefined &&
+      !this.#refused.has(tracked.ends) &&
+      this.fits(fd) &&
+      count++ < countMax
+    this.parked.push(...this.#deps.closing.take(this.#address, mayMove))
+  }
+
+  /** The connection goes on here, and is one of those that cannot move. */
+  refuse(tracked: Tracked): void {
+    this.#refused.add(tracked.ends)
+  }
+
+  /** Asks the client of an HTTP connection to send no further request on it. */
+  dismiss(tracked: Tracked): void {
+    this.#shed.set(tracked, kindOfShed(tracked))
+    httpOf(tracked)!.dismiss(true)
+  }
+
+  dismissSession(tracked: Tracked, session: ClientSession): void {
+    this.#shed.set(tracked, kindOfShed(tracked))
+    this.#deps.sessions.dismissOne(session, REASON)
+  }
+
+  /** The connection is about to be reset. */
+  noteEnd(tracked: Tracked): void {
+    if (!this.#shed.has(tracked)) this.#shed.set(tracked, kindOfLeft(tracked))
+  }
+
+  /** Their time is over. */
+  cutResponses(): void {
+    for (const tracked of this.open()) {
+      for (const exchange of httpOf(tracked)?.exchanges.filter(({ isOver }) => !isOver) ?? []) {
+        this.#shed.set(tracked, 'response')
+        exchange.abort('the virtual IP has moved to another front, and the time to finish is over')
+      }
+    }
+  }
+
+  /** Whether no connection is left, not even one that is parked or closing. */
+  get isDone(): boolean {
+    const { tracker, closing } = this.#deps
+    if (this.parked.length + this.#parking.size > 0 || tracker.has(this.#address)) return false
+    return closing.filesAt(this.#address).length === 0
+  }
+
   /** Resolves when `parked` is complete. */
   async stop(): Promise<void> {
     this.#stay()
     await Promise.all(this.#parking)
   }
 
-  /** What has ended or ends with the move, and the keys of the connections that do not move. */
-  outcome(): { ended: EndedKind[]; left: string[] } {
-    const kinds = new Map(this.#open().map((each) => [each, kindOfLeft(each)]))
+  /**
+   * What has ended or ends with the move, and the keys of the connections that do not move. `ending`: the open connections
+   * that are about to be reset.
+   */
+  outcome(ending = this.open()): { ended: EndedKind[]; left: string[] } {
+    const kinds = new Map(ending.map((each) => [each, kindOfLeft(each)]))
     for (const each of this.#failed) kinds.set(each, 'other')
     for (const [each, kind] of this.#shed) kinds.set(each, kind)
     for (const [each, { kind }] of this.#told)
@@ -216,7 +297,7 @@ export class Departure {
   }
 
   #running(): [Tracked, Exchange][] {
-    return this.#open().flatMap((tracked) =>
+    return this.open().flatMap((tracked) =>
       (httpOf(tracked)?.exchanges ?? [])
         .filter(isAwaited)
         .map((each): [Tracked, Exchange] => [tracked, each]),
@@ -231,16 +312,18 @@ export class Departure {
 
   /** The files of finished responses whose rest the kernel still has, and that cannot move with it. */
   #owing(): number[] {
-    const owing = this.#deps.closing.filesAt(this.#address).filter((fd) => !this.#fits(fd))
-    for (const tracked of this.#open()) {
+    const owing = this.#deps.closing
+      .filesAt(this.#address, this.covers)
+      .filter((fd) => !this.fits(fd))
+    for (const tracked of this.open()) {
       const { fd = -1 } = httpOf(tracked)?.exchanges.length === 0 ? handleOf(tracked.stream!) : {}
-      if (fd >= 0 && !this.#fits(fd)) owing.push(fd)
+      if (fd >= 0 && !this.fits(fd)) owing.push(fd)
     }
     return owing
   }
 
   /** Whether the target can restore the send queue of the socket. */
-  #fits(fd: number): boolean {
+  fits(fd: number): boolean {
     try {
       return owedBytes(fd) <= (this.#queueBytesMax ?? 0)
     } catch {
@@ -258,41 +341,39 @@ export class Departure {
     return is
   }
 
-  #open(): Tracked[] {
-    return this.#deps.tracker.at(this.#address)
+  open(): Tracked[] {
+    const all = this.#deps.tracker.at(this.#address)
+    return this.#targetIps ? all.filter((tracked) => this.covers(tracked)) : all
   }
 
   /** The open sessions, each with the connection that carries it. */
-  #sessions(): [Tracked, ClientSession][] {
+  sessions(): [Tracked, ClientSession][] {
     const found: [Tracked, ClientSession][] = []
     for (const session of this.#deps.sessions.values()) {
       const socket = session.client?.socket
       const tracked = socket && this.#deps.tracker.of(connectionOf(socket))
-      if (tracked?.ends.address === this.#address) found.push([tracked, session])
+      if (tracked && this.covers(tracked)) found.push([tracked, session])
     }
     return found
   }
 
-  #mayMove(tracked: Tracked): boolean {
+  mayMove(tracked: Tracked): boolean {
     if (this.#queueBytesMax === undefined || tracked.stream instanceof TLSSocket) return false
-    if (this.#isTiedHere(tracked)) return false
+    if (this.#refused.has(tracked.ends) || this.#isTiedHere(tracked)) return false
     const http = httpOf(tracked)
     return http === undefined || (http instanceof Http1Connection && !http.peer.hasLogins)
   }
 
   /** Returns the sessions. */
   #shedNew(): Map<Tracked, ClientSession> {
-    for (const tracked of this.#open()) {
+    for (const tracked of this.open()) {
       const http = httpOf(tracked)
-      if (!http || this.#shed.has(tracked) || this.#mayMove(tracked) || isStream(http)) continue
-      this.#shed.set(tracked, kindOfShed(tracked))
-      http.dismiss(true)
+      if (!http || this.#shed.has(tracked) || this.mayMove(tracked) || isStream(http)) continue
+      this.dismiss(tracked)
     }
-    const sessions = this.#sessions()
+    const sessions = this.sessions()
     for (const [tracked, session] of sessions) {
-      if (this.#mayMove(tracked)) continue
-      this.#shed.set(tracked, kindOfShed(tracked))
-      this.#deps.sessions.dismissOne(session, REASON)
+      if (!this.mayMove(tracked)) this.dismissSession(tracked, session)
     }
     return new Map(sessions)
   }
@@ -307,7 +388,7 @@ export class Departure {
       return true
     }
     if (http instanceof Http1Connection) {
-      this.#leave(tracked)
+      this.leave(tracked)
       return tracked.stream !== undefined
     }
     const session = sessions.get(tracked)
@@ -315,7 +396,7 @@ export class Departure {
   }
 
   /** Parks an HTTP/1 connection before its next request. */
-  #leave(tracked: Tracked): void {
+  leave(tracked: Tracked): void {
     const http = httpOf(tracked)
     if (!(http instanceof Http1Connection) || this.#leaving.has(tracked)) return
     this.#leaving.set(tracked, http)
@@ -347,7 +428,10 @@ export class Departure {
       stream.destroy()
       tracker.remove(tracked)
     }
-    this.#parking.push(park(stream, tracked, taken).then(parked, failed))
+    const parking = park(stream, tracked, taken)
+      .then(parked, failed)
+      .finally(() => this.#parking.delete(parking))
+    this.#parking.add(parking)
   }
 }
 
@@ -365,7 +449,7 @@ export function hasOlderResponse(connections: readonly Tracked[], wanted: OlderR
   return connections.some((tracked) => httpOf(tracked)?.exchanges.some(counts))
 }
 
-function httpOf({ stream }: Tracked): Http1Connection | Http2Connection | undefined {
+export function httpOf({ stream }: Tracked): Http1Connection | Http2Connection | undefined {
   const handler = stream && handlerOf(stream)
   const isHttp = handler instanceof Http1Connection || handler instanceof Http2Connection
   return isHttp ? handler : undefined

@@ -21,7 +21,8 @@ const PING_MS = 1_000
 const PINGS_MISSED_MAX = 5
 
 interface Ping {
-  ping(): void
+  /** Fronts before 0.9.0 return nothing. */
+  ping(): { canPassOn: true } | undefined
 }
 
 export class FrontLink<Methods> {
@@ -31,6 +32,7 @@ export class FrontLink<Methods> {
   #bytes = 0
   #neededBytes = LENGTH_BYTES
   #missedPings = 0
+  #isWatched = false
 
   constructor(socket: Socket) {
     this.#socket = socket
@@ -39,14 +41,25 @@ export class FrontLink<Methods> {
     socket.setNoDelay(true).on('data', (chunk: Buffer) => this.#read(chunk))
     socket.on('error', () => socket.destroy()).on('end', () => socket.destroy())
     socket.on('close', () => this.close('the connection to the other front has closed'))
-    this.port.serve<Ping>({ ping: () => {} })
+    this.port.serve<Ping>({ ping: () => ({ canPassOn: true }) })
+  }
+
+  /** Ask before the first call of `PassageMethods`, because a front answers no call that it does not know. */
+  async canPassOn(): Promise<boolean> {
+    return (await this.#ping())?.canPassOn === true
+  }
+
+  #ping() {
+    return (this.port as Port<unknown> as Port<Ping>).call('ping')
   }
 
   /** Closes the link when the other side falls silent, so that no call waits for ever. */
   watch(why: string): void {
+    if (this.#isWatched) return
+    this.#isWatched = true
     const ping = (): void => {
       if (this.#missedPings++ >= PINGS_MISSED_MAX) this.close(why)
-      else (this.port as Port<unknown> as Port<Ping>).call('ping').catch(() => {})
+      else this.#ping().catch(() => {})
     }
     const timer = setInterval(ping, PING_MS).unref()
     this.onClose(() => clearInterval(timer))

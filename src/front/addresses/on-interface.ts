@@ -10,7 +10,7 @@ import {
   isEdgeOfNetwork,
   removeAddress,
 } from './system/interfaces.ts'
-import { abortLocalClients } from './system/local-clients.ts'
+import { abortLocalClients } from './system/kernel-sockets.ts'
 import { type Frame, Neighbours } from './system/neighbours.ts'
 import { checkRepair } from './system/tcp-repair.ts'
 

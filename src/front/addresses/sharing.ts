@@ -8,6 +8,8 @@ export interface PlannedMove {
   readonly isOptional?: boolean
   /** The move only shares the addresses evenly, so it does not even wait for a slow response. */
   readonly canWait?: boolean
+  /** This front serves well, so it may finish its connections after the address has moved. */
+  readonly mayPassOn?: boolean
 }
 
 /** The moves that take all addresses off this front. An address that no other front can hold has none. */

@@ -100,6 +100,11 @@ export class Tracker {
     return [...this.#byStream.values()].filter(({ ends }) => ends.address === address)
   }
 
+  has(address: string): boolean {
+    for (const { ends } of this.#byStream.values()) if (ends.address === address) return true
+    return false
+  }
+
   changes(): Changes {
     const [added, removed]: [string[], string[]] = [[], []]
     for (const key of this.#changed) (this.#byKey.has(key) ? added : removed).push(key)

@@ -25,18 +25,23 @@ import {
 import type { Sickness } from '../../gossip/types.ts'
 import type { AddressInfo } from '../../wire/rpc.ts'
 import type { InheritedAddresses } from '../handover/handover.ts'
-import { moveAddress } from './address-move.ts'
+import { moveAddress, tally } from './address-move.ts'
 import type { FrontPlace } from './adverts.ts'
 import { Arrivals, type TargetMethods } from './arrivals.ts'
 import { BackendReach } from './backend-reach.ts'
 import { ClientList } from './client-lists.ts'
+import type { Room } from './departure.ts'
 import { type FrontLink, FrontLinks } from './front-links.ts'
 import type { Holder, HolderConfig, HolderSetup, HolderView, ServedToHolder } from './holder.ts'
 import { type AddressView, CUT_OFF, FIT, type Fitness, IMPAIRED, UNABLE } from './holding.ts'
+import { finishConnections, type TimeLeft } from './leaver.ts'
+import { type OpenPassage, type PassageMethods, Passages } from './passages.ts'
+import { PassingProbes, type Way } from './passing-probes.ts'
 import { callAll, type ShardPort } from './shard-calls.ts'
 import { betterPlace, movesAway, type PlannedMove, withoutSuccessor } from './sharing.ts'
 import { canAdmit } from './system/conntrack.ts'
 import type { Endpoints } from './system/libc.ts'
+import { removeLocalRoute } from './system/local-route.ts'
 import { restorableBytes } from './system/tcp-repair.ts'
 import { tickle } from './system/tickle.ts'
 import { TIMES } from './times.ts'
@@ -72,8 +77,10 @@ export interface AddressesDeps {
   readonly isAlive: (id: string) => boolean
   /** Called when a drain of this front begins or ends. */
   readonly onDrain: (isDraining: boolean) => void
-  /** Whether `--finish-timeout` has ended a wait that began at `sinceMs`. */
-  readonly isOverdue?: (sinceMs: number) => boolean
+  /** For a wait that began at `sinceMs`. */
+  readonly waitLimits?: (sinceMs: number) => TimeLeft
+  /** The responses that replaced processes of this front still run. */
+  readonly replacedResponses?: () => number
   /** An operator has put this front back into service. */
   readonly onUndrain?: () => void
 }
@@ -94,7 +101,9 @@ export class VirtualAddresses {
   readonly #deps: AddressesDeps
   readonly #self: FrontPlace
   #config: Config
-  readonly #links: FrontLinks<TargetMethods & ListMethods>
+  readonly #links: FrontLinks<TargetMethods & ListMethods & PassageMethods>
+  readonly #passages: Passages
+  readonly #probes: PassingProbes
   readonly #arrivals = new Arrivals({
     shards: () => this.#servingShards(),
     holder: () => this.#holder,
@@ -103,6 +112,8 @@ export class VirtualAddresses {
     onArrived: (address, left) => void this.#tickle(address, left.map(endpointsOf)),
   })
   readonly #moves = new Map<string, Promise<AddressMove>>()
+  /** The moves after which this front still finishes connections. Each resolves with its whole report. */
+  readonly #finishing = new Map<string, Promise<AddressMove>>()
   /** The connections of each shard, and for how long it owes an answer. */
   readonly #own = new Map<ShardPort, { list: ClientList; silentTicks: number }>()
   /** Those of the other fronts. Under this one's id: those of moves whose outcome is not known. */
@@ -132,10 +143,21 @@ export class VirtualAddresses {
     this.#deps = { ...deps, log: deps.log.child({ component: 'addresses' }) }
     this.#self = placeOf(entry)
     this.#config = config
+    this.#passages = new Passages({
+      self: entry.id,
+      config: () => this.#config,
+      shards: () => this.#servingShards(),
+      onLost: (address, peer, left = this.#listOf(peer).keysAt(address)) => {
+        if (this.#held().includes(address)) void this.#tickle(address, left.map(endpointsOf))
+      },
+    })
+    this.#probes = new PassingProbes(this.#passages)
     this.#links = new FrontLinks({
       tokens: deps.tokens,
       onIncoming: (link) => this.#serve(link),
-      onConnected: ({ port }) => {
+      onConnected: (link) => {
+        const { port } = link
+        port.serve(this.#passages.methodsFor(link))
         const added = this.#keys()
         port.tell('clients', { from: entry.id, added, removed: [], isWhole: true })
       },
@@ -148,6 +170,8 @@ export class VirtualAddresses {
     this.#isForRestart = inherited?.isForRestart ?? false
     this.#inherited.apply({ added: inherited?.clients ?? [], removed: [] })
     await this.#links.listen(this.#self)
+    for (const { address, command } of virtualAddressesOf(this.#config.map))
+      if (command === undefined) removeLocalRoute(address)
     try {
       await this.#startHolder(inherited?.held ?? [])
     } catch (error) {
@@ -220,8 +244,10 @@ export class VirtualAddresses {
   async #finishMoves(): Promise<void> {
     clearInterval(this.#timer)
     this.#timer = undefined
-    await Promise.all(this.#moves.values())
+    await Promise.all([...this.#moves.values(), this.#probes.running])
     await this.#whenArrived()
+    await this.#passages.closeAll()
+    await Promise.all(this.#finishing.values())
   }
 
   async #end(): Promise<void> {
@@ -229,13 +255,14 @@ export class VirtualAddresses {
     this.#thread = undefined
     this.#view = NO_VIEW
     await Promise.all([thread?.terminate(), this.#links.close()])
+    await this.#passages.closeAll()
   }
 
   // Drains.
 
   /**
    * Hands all addresses over, and takes none from now on. If one stays, this front stays in use. `isOptional`: an address
-   * with slow responses stays.
+   * with slow responses stays, unless they can be passed on. Resolves when this front has finished those.
    */
   async drain({
     isOptional = false,
@@ -251,17 +278,32 @@ export class VirtualAddresses {
     const isReady = (): boolean => this.#held().length === this.#movesAway().length
     await this.#when(isReady, targetWaitMs)
     const planned = this.#movesAway()
+    const finishing = new Map(this.#finishing)
     const moves = await Promise.all(
       this.#held().map(async (address) => {
-        const move = planned.find((each) => each.address === address)
-        return move
-          ? this.#moveToAny({ ...move, isOptional })
+        const move = this.#moveBack(address) ?? planned.find((each) => each.address === address)
+        const outcome = move
+          ? await this.#moveToAny({ ...move, isOptional, mayPassOn: true })
           : failedMove(address, null, this.#whyNoTarget())
+        finishing.delete(address)
+        return { outcome, whole: this.#finishing.get(address) }
       }),
     )
-    if (moves.some(({ failure }) => failure !== null)) this.#setDraining(wasDraining)
-    const addresses = [...earlier.filter(({ failure }) => failure === null), ...moves]
+    if (moves.some(({ outcome }) => outcome.failure !== null)) this.#setDraining(wasDraining)
+    const addresses = [
+      ...earlier.filter(({ address, failure }) => failure === null && !finishing.has(address)),
+      ...(await Promise.all(finishing.values())),
+      ...(await Promise.all(moves.map(async ({ outcome, whole }) => whole ?? outcome))),
+    ]
     return { front: this.#self.id, addresses, ms: Math.round(performance.now() - startMs) }
+  }
+
+  /** To the front that still finishes connections at the address. A move to any other would end them. */
+  #moveBack(address: string): PlannedMove | undefined {
+    const open = this.#passages.at(address)
+    if (open?.passage.role !== 'holder') return undefined
+    const others = this.#view.peers.filter((id) => id !== open.peer)
+    return this.#movesAway(others).find((each) => each.address === address)
   }
 
   /** Tries the other fronts in turn. `tried`: those that have not taken it. */
@@ -390,7 +432,8 @@ export class VirtualAddresses {
     return move.finally(() => this.#moves.delete(address))
   }
 
-  async #runMove({ address, to, isOptional, canWait }: PlannedMove): Promise<AddressMove> {
+  async #runMove(planned: PlannedMove): Promise<AddressMove> {
+    const { address, to, isOptional, canWait } = planned
     const { log } = this.#deps
     const entry = virtualAddressesOf(this.#config.map).find((each) => each.address === address)
     const { term } = this.#view.addresses.find((each) => each.address === address)!
@@ -406,16 +449,20 @@ export class VirtualAddresses {
       { address, to },
       'moving the address (a virtual IP) to another front',
     )
+    const link = this.#links.to(to)!
     try {
-      const move = await moveAddress(
+      // The connections of a shard that hangs would never finish.
+      const open = await this.#openPassage({ address, to, link }, planned.mayPassOn && !this.#hangs)
+      const done = await moveAddress(
         {
-          link: this.#links.to(to)!,
+          link,
+          passage: open?.passage,
           shards,
           abandoned,
-          inherited: this.#inherited.keysAt(address),
+          inherited: open ? [] : this.#inherited.keysAt(address),
           holder: this.#holder,
           onDoubt,
-          isOverdue: () => this.#deps.isOverdue?.(sinceMs) === true,
+          isOverdue: () => this.#deps.waitLimits?.(sinceMs).deadlineLeftMs === 0,
         },
         {
           address,
@@ -427,10 +474,11 @@ export class VirtualAddresses {
           times: this.#config.front,
         },
       )
-      if (move === undefined) {
+      if (done === undefined) {
         if (canWait) this.#putOffSharing(address)
         return failedMove(address, null, STAYS)
       }
+      const { queueBytesMax: room, ...move } = done
       const { deadMs } = TIMES[this.#config.gossip.preset]
       await this.#when(() => !this.#held().includes(address), 2 * deadMs)
       add(this.counts.moved, move.moved)
@@ -438,6 +486,13 @@ export class VirtualAddresses {
       this.#failure = undefined
       this.#putOff.delete(address)
       log.info({ ...move, failure: undefined }, 'address moved')
+      if (open) {
+        const finished = this.#finish(open, { ...move, queueBytesMax: room }, sinceMs)
+        this.#finishing.set(
+          address,
+          finished.finally(() => this.#finishing.delete(address)),
+        )
+      }
       return move
     } catch (thrown) {
       const { message } = toAriesError(thrown)
@@ -456,8 +511,64 @@ export class VirtualAddresses {
       )
       return failedMove(address, to, message)
     } finally {
-      this.#cutIfLost(address)
+      if (!this.#finishing.has(address)) await this.#passages.close(address)
+      this.#holderChanged(address)
     }
+  }
+
+  /** Undefined: the address moves with its connections. */
+  async #openPassage(way: Way, isWanted = false): Promise<OpenPassage | undefined> {
+    const { address, to } = way
+    await Promise.all([this.#probes.running, this.#finishing.get(address)])
+    if (!isWanted || !this.#config.front.passOn) {
+      await this.#passages.close(address)
+      return undefined
+    }
+    const open = await this.#probes.open(way)
+    if (open === undefined) {
+      this.#deps.log.warn(
+        { address, to, why: this.#probes.whyNot(way) },
+        'a virtual IP moves without passing on, which cuts long responses; correct the cause in the field `why`',
+      )
+    }
+    return open
+  }
+
+  /** Finishes the connections that have stayed here. `sinceMs`: when the move began. */
+  async #finish(
+    open: OpenPassage,
+    { queueBytesMax: room, ...move }: AddressMove & Room,
+    sinceMs: number,
+  ): Promise<AddressMove> {
+    const { address } = move
+    const { log, waitLimits, replacedResponses } = this.#deps
+    const { link } = open
+    const isBack = (): boolean => this.#held().includes(address)
+    const finished = await finishConnections(
+      {
+        open,
+        isBack,
+        shards: this.#servingShards(),
+        hasReplacedWork: () => (replacedResponses?.() ?? 0) > 0,
+        timeLeft: () => waitLimits?.(sinceMs) ?? {},
+      },
+      { address, queueBytesMax: room, times: this.#config.front },
+    )
+    if (!isBack()) {
+      await callAll(this.#servingShards())('cut', { address }).catch(() => {})
+      const left = [...finished.left, ...this.#inherited.keysAt(address)]
+      // The address may be on its way back, and then the passage is that of the next move.
+      if (this.#passages.at(address)?.link === link) await this.#passages.close(address, left)
+    }
+    const [moved, ended] = [tally(finished.kinds), tally(finished.ended)]
+    add(this.counts.moved, moved)
+    add(this.counts.ended, ended)
+    add(moved, move.moved)
+    add(ended, move.ended)
+    const pauseMs = Math.max(move.pauseMs, finished.pauseMs)
+    const whole = { ...move, moved, ended, pauseMs, finishedMs: finished.ms }
+    log.info({ ...whole, failure: undefined }, 'the connections of a moved address are finished')
+    return whole
   }
 
   #putOffSharing(address: string): void {
@@ -474,10 +585,11 @@ export class VirtualAddresses {
     this.#putOff.set(address, { pauseMs, untilMs: performance.now() + pauseMs })
   }
 
-  /** The connections at an address that another front has are dead. */
-  #cutIfLost(address: string): void {
+  /** The connections at an address that another front has are dead, unless it passes their packets on. */
+  #holderChanged(address: string): void {
     const holder = this.#view.addresses.find((each) => each.address === address)?.holder
-    if (holder === undefined || holder === this.#self.id) return
+    this.#passages.holderChanged(address, holder)
+    if (holder === undefined || holder === this.#self.id || this.#finishing.has(address)) return
     for (const shard of this.#shards()) shard.tell('cut', { address })
   }
 
@@ -485,6 +597,7 @@ export class VirtualAddresses {
 
   #serve(link: FrontLink<unknown>): void {
     link.port.serve(this.#arrivals.methodsFor(link))
+    link.port.serve(this.#passages.methodsFor(link))
     link.port.serve<ListMethods>({
       clients: ({ from, isWhole, ...changes }) => {
         if (isWhole) this.#others.delete(from)
@@ -524,8 +637,12 @@ export class VirtualAddresses {
       if (unable !== undefined && unable !== last?.unable) {
         this.#deps.log.error({ address }, `this front cannot hold ${address}: ${unable}`)
       }
-      if (holder !== last?.holder && !this.#moves.has(address)) this.#cutIfLost(address)
+      if (holder !== last?.holder && !this.#moves.has(address)) this.#holderChanged(address)
     }
+    this.#passages.keepOnly(
+      view.peers,
+      view.addresses.map(({ address }) => address),
+    )
     this.#keepLinks()
   }
 
@@ -575,6 +692,7 @@ export class VirtualAddresses {
     this.#reach.check(this.#otherFronts().length > 0 && this.#links.connected().length === 0)
     this.#tellCondition()
     this.#noteUnreached()
+    if (this.#moves.size === 0) this.#probes.check(this.#ways())
     const failure = this.#failure
     if (this.#moves.size > 0 || (failure && performance.now() < failure.atMs + failure.retryMs))
       return
@@ -587,12 +705,13 @@ export class VirtualAddresses {
     const mayShare = (address: string): boolean =>
       !staying.some((each) => each.address === address) &&
       this.#inherited.countAt(address) === 0 &&
+      this.#passages.at(address)?.passage.role !== 'holder' &&
       performance.now() >= (this.#putOff.get(address)?.untilMs ?? 0)
     const views = this.#reachedViews()
     const needed = betterPlace(views, this.#self.id, () => false, this.#hangs)
     const move = needed ?? betterPlace(views, this.#self.id, mayShare, this.#hangs)
     const canWait = needed === undefined && this.#config.finishTimeoutMs !== undefined
-    if (move) void this.#move({ ...move, isOptional: canWait, canWait })
+    if (move) void this.#move({ ...move, isOptional: canWait, canWait, mayPassOn: !needed })
   }
 
   #askShards(): void {
@@ -730,6 +849,7 @@ export class VirtualAddresses {
       ...virtualAddressesOf(this.#config.map).flatMap(
         (each) => listenerWarning(each, this.#config) ?? [],
       ),
+      ...this.#probes.notes(this.#ways()),
       ...unreached.map(({ id }) => this.#unreachedNote(id)),
       ...(this.#failure ? [this.#failure.text] : []),
     ]
@@ -754,6 +874,17 @@ export class VirtualAddresses {
     const isReached = ({ id }: { id: string }) =>
       id === this.#self.id || (this.#links.to(id) && !without.includes(id))
     return this.#view.addresses.map((view) => ({ ...view, fronts: view.fronts.filter(isReached) }))
+  }
+
+  /** The moves that would pass packets on. */
+  #ways(): Way[] {
+    const { id: self } = this.#self
+    if (!this.#config.front.passOn) return []
+    return this.#reachedViews().flatMap(({ address, holder, fronts }) =>
+      fronts
+        .filter(({ id, fitness }) => holder === self && id !== self && fitness > CUT_OFF)
+        .map(({ id }) => ({ address, to: id, link: this.#links.to(id)! })),
+    )
   }
 
   #keys(): string[] {

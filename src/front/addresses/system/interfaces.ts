@@ -4,7 +4,7 @@ import type { networkInterfaces } from 'node:os'
 import { subnetsOf } from '../../../base/address.ts'
 import { systemError } from '../../../net/connection.ts'
 import { DATAGRAM, familyOf, INET, ipBytes, libc, RAW } from './libc.ts'
-import { attribute, NETLINK, netlinkRequest } from './netlink.ts'
+import { attribute, NETLINK, netlinkRequest, words } from './netlink.ts'
 
 export type Interfaces = ReturnType<typeof networkInterfaces>
 
@@ -122,8 +122,4 @@ function request(type: number, flags: number, address: string, index: number, mo
     ...more,
   ])
   if (status < 0) throw systemError('rtnetlink', status)
-}
-
-function words(type: number, ...values: number[]): Buffer {
-  return attribute(type, new Uint8Array(Uint32Array.from(values).buffer))
 }

@@ -56,3 +56,7 @@ export function attribute(type: number, value: ArrayLike<number>): Buffer {
   bytes.set(value, 4)
   return bytes
 }
+
+export function words(type: number, ...values: number[]): Buffer {
+  return attribute(type, new Uint8Array(Uint32Array.from(values).buffer))
+}

@@ -13,6 +13,7 @@ import {
   socketAddress,
   withSocket,
 } from './libc.ts'
+import { dropAll } from './socket-filters.ts'
 
 const TCP = 6
 const NO_DELAY = [TCP, 1] as const
@@ -121,12 +122,16 @@ function peekLast(fd: number, bytes: number): Buffer {
   return Buffer.from(queue.subarray(end - bytes, end))
 }
 
-/** Returns a socket in repair mode. It sends nothing that the peer has not been sent before. */
-export function restore(ends: Endpoints, state: TcpState): number {
+/**
+ * Returns a socket in repair mode. It sends nothing that the peer has not been sent before. `isReached`: packets arrive
+ * already, so it gets the filter of `dropAll`.
+ */
+export function restore(ends: Endpoints, state: TcpState, isReached = false): number {
   const c = libc()
   const [local, remote] = [ipBytes(ends.address), ipBytes(ends.client)]
   const fd = c.socket(familyOf(local), STREAM)
   try {
+    if (isReached) dropAll(fd)
     c.set(fd, REPAIR, ON)
     c.set(fd, TRANSPARENT[local.length as 4 | 16], 1)
     c.set(fd, QUEUE, RECEIVE_QUEUE)

@@ -48,18 +48,22 @@ function tryToAdmit(connections: readonly Endpoints[]): void {
   }
 }
 
-function segment(from: Buffer, fromPort: number, to: Buffer, toPort: number): Buffer {
+export function segment(from: Buffer, fromPort: number, to: Buffer, toPort: number): Buffer {
   const bytes = Buffer.alloc(20)
   bytes.writeUInt16BE(fromPort, 0)
   bytes.writeUInt16BE(toPort, 2)
   // With 0, a new entry of conntrack would take this for the response to a SYN, and believe its numbers.
   bytes.writeUInt32BE(1, 8)
   bytes.set([(bytes.length / 4) << 4, SYN_ACK, 4, 0], 12)
-  let sum = TCP + bytes.length
-  for (const part of [from, to, bytes]) {
+  bytes.writeUInt16BE(checksumOf([from, to, bytes], TCP + bytes.length), 16)
+  return bytes
+}
+
+/** RFC 1071. */
+export function checksumOf(parts: readonly Buffer[], sum = 0): number {
+  for (const part of parts) {
     for (let at = 0; at < part.length; at += 2) sum += part.readUInt16BE(at)
   }
   while (sum > 0xffff) sum = (sum & 0xffff) + (sum >>> 16)
-  bytes.writeUInt16BE(~sum & 0xffff, 16)
-  return bytes
+  return ~sum & 0xffff
 }

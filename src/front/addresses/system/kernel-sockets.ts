@@ -1,7 +1,4 @@
-/**
- * A client on the holder's own machine gets the virtual IP as its source, too. When the address has gone, no packet reaches
- * that socket, not even a reset. So the kernel is asked to abort it, by sock_diag(7), as `ss --kill` does.
- */
+/** The sockets at an address that only the kernel knows of, by sock_diag(7). */
 import { familyOf, INET6, ipBytes, RAW, withSocket } from './libc.ts'
 import { attribute, NETLINK, netlinkDump, netlinkRequest } from './netlink.ts'
 
@@ -14,11 +11,18 @@ const [TCP_ESTABLISHED, TCP_SYN_SENT, TCP_FIN_WAIT1, TCP_FIN_WAIT2] = [1, 2, 4, 
 /** The states in which a program waits for its peer. */
 const STATES =
   (1 << TCP_ESTABLISHED) | (1 << TCP_SYN_SENT) | (1 << TCP_FIN_WAIT1) | (1 << TCP_FIN_WAIT2)
+const [TCP_SYN_RECV, TCP_LAST_ACK, TCP_CLOSING] = [3, 9, 11]
+/** The states in which the kernel alone waits for an acknowledgement. */
+const UNFINISHED =
+  (1 << TCP_SYN_RECV) | (1 << TCP_FIN_WAIT1) | (1 << TCP_LAST_ACK) | (1 << TCP_CLOSING)
 /** `inet_diag_sockid`, and its place in `inet_diag_msg`. */
 const [ID_AT, ID_BYTES] = [4, 48]
 const ANY_PORT = -1
 
-/** Aborts the TCP connections from the address to itself. Does nothing where the kernel does not offer that. */
+/**
+ * A client on the holder's own machine gets the virtual IP as its source, too. When the address has gone, no packet reaches
+ * that socket, not even a reset. So this aborts it, as `ss --kill` does, where the kernel offers that.
+ */
 export function abortLocalClients(address: string): void {
   const ip = ipBytes(address)
   const toIp = condition(INET_DIAG_BC_D_COND, ip, Buffer.alloc(0))
@@ -39,6 +43,23 @@ export function abortLocalClients(address: string): void {
     })
   } catch {
     // The address has to leave all the same.
+  }
+}
+
+/** Whether a handshake at the address is under way, or the last bytes of a closed connection. True if that is not known. */
+export function hasUnfinishedSockets(address: string): boolean {
+  const ip = ipBytes(address)
+  const filter = attribute(INET_DIAG_REQ_BYTECODE, condition(INET_DIAG_BC_S_COND, ip, Buffer.of()))
+  try {
+    return withSocket([NETLINK, RAW, NETLINK_SOCK_DIAG], (fd) =>
+      [...new Set([familyOf(ip), INET6])].some((family) => {
+        const head = Buffer.of(family, IPPROTO_TCP, 0, 0, UNFINISHED, UNFINISHED >> 8, 0, 0)
+        const parts = [head, Buffer.alloc(ID_BYTES), filter]
+        return netlinkDump(fd, SOCK_DIAG_BY_FAMILY, parts).length > 0
+      }),
+    )
+  } catch {
+    return true
   }
 }
 

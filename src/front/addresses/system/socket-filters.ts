@@ -1,4 +1,4 @@
-/** Keeps new clients of some addresses away from a listening socket. They send their SYN again after a second. */
+/** Keeps packets away from sockets. */
 import { type Instruction, ipBytes, libc, SOCKET_LEVEL } from './libc.ts'
 
 const [LOAD_WORD, LOAD_BYTE, AND, JUMP_IF_EQUAL, RETURN] = [0x20, 0x30, 0x54, 0x15, 0x06]
@@ -9,14 +9,13 @@ const [SYN, ACK] = [0x02, 0x10]
 const PASS: Instruction = [RETURN, 0, 0, -1]
 const DROP: Instruction = [RETURN, 0, 0, 0]
 
-/** Handshakes that have begun are completed. No addresses: all clients pass again. */
+/**
+ * The new clients of these addresses send their SYN again after a second. Handshakes that have begun are completed. No
+ * addresses: all clients pass again.
+ */
 export function dropSyns(listener: number, addresses: readonly string[]): void {
   if (addresses.length === 0) {
-    try {
-      libc().set(listener, [SOCKET_LEVEL, 27], 0)
-    } catch {
-      // It had no filter.
-    }
+    removeFilter(listener)
     return
   }
   libc().attachFilter(listener, [
@@ -27,6 +26,19 @@ export function dropSyns(listener: number, addresses: readonly string[]): void {
     ...addresses.flatMap((address) => dropIfTo(ipBytes(address))),
     PASS,
   ])
+}
+
+/** No packet reaches the socket until `removeFilter`. Its peer sends them again. */
+export function dropAll(fd: number): void {
+  libc().attachFilter(fd, [DROP])
+}
+
+export function removeFilter(fd: number): void {
+  try {
+    libc().set(fd, [SOCKET_LEVEL, 27], 0)
+  } catch {
+    // It had no filter.
+  }
 }
 
 function dropIfTo(ip: Buffer): Instruction[] {
