@@ -17,6 +17,7 @@ import {
 import { betterPlace, movesAway, type PlannedMove } from '../../src/front/addresses/sharing.ts'
 import { type AddressTimes, TIMES } from '../../src/front/addresses/times.ts'
 import type { SeedResult, SimArea } from './area.ts'
+import { Passages } from './passages.ts'
 import { Trace } from './trace.ts'
 
 /** Long enough for a conflict that only probes can find, and for the addresses to be shared out again. */
@@ -75,6 +76,9 @@ class AddressesRun {
   readonly #blocked = new Set<string>()
   /** `front address` */
   readonly #hadClients = new Set<string>()
+  readonly #passages = new Passages((from, to) =>
+    this.#isLinked(this.#front(from), this.#front(to)),
+  )
   readonly #violations: string[] = []
   readonly #stats = { faults: 0, takes: 0, moves: 0 }
   readonly #hasTwoNetworks: boolean
@@ -176,8 +180,12 @@ class AddressesRun {
     drain: (front) => {
       front.core!.isDraining = true
       const views = front.core!.view(this.#nowMs)
-      for (const move of movesAway(views, front.id)) this.#move(front, move)
+      const moves = movesAway(views, front.id).filter((move) => this.#move(front, move))
       this.#wait(1_000)
+      for (const { address, to } of moves) {
+        if (this.#front(to).core!.holds(address) && !this.#passages.serves(front.id, address, to))
+          this.#violate(`${front.id} has lost its old connections at ${address}`)
+      }
       this.#checkServed('a drain')
       if (this.#heldBy(front).length > 0)
         this.#violate(`${front.id} is drained, and keeps an address`)
@@ -322,6 +330,7 @@ class AddressesRun {
   }
 
   #start(front: Machine): void {
+    this.#passages.killed(front.id)
     front.core = new Holding(front.id, this.#times, this.#nowMs)
     for (const address of this.#addresses) this.#hadClients.delete(`${front.id} ${address}`)
     front.core.setAddresses(this.#addresses, this.#nowMs)
@@ -331,6 +340,7 @@ class AddressesRun {
     const tickMs = Math.min(100, this.#times.advertMs / 2)
     this.#clock.after(tickMs + this.#random.next() * 5, () => this.#tick(front))
     const { core } = front
+    if (core === undefined) this.#passages.killed(front.id)
     if (core === undefined || front.isPaused) return
     front.cutOffSinceMs = this.#passes(front, front)
       ? undefined
@@ -348,6 +358,10 @@ class AddressesRun {
     const hasClients = (address: string): boolean => this.#hadClients.has(`${front.id} ${address}`)
     core.setClients(this.#addresses.filter(hasClients))
     this.#step(front)
+    const holderOf = (address: string): string | undefined =>
+      core.view(this.#nowMs).find((each) => each.address === address)!.holder
+    const wrong = this.#passages.step(front.id, { peers: core.peers, holderOf }, this.#nowMs)
+    if (wrong) this.#violate(wrong)
     const move =
       this.#random.next() < 0.1 && betterPlace(core.view(this.#nowMs), front.id, () => true)
     if (move) this.#move(front, move)
@@ -429,15 +443,22 @@ class AddressesRun {
     })
   }
 
-  /** It needs TCP in both directions. */
-  #move(front: Machine, { address, to }: PlannedMove): void {
-    const target = this.#fronts.find(({ id }) => id === to)!
-    const isBlocked = [`${front.id} ${to}`, `${to} ${front.id}`].some((way) =>
-      this.#blocked.has(way),
-    )
-    const isLinked = this.#passes(front, target) && this.#passes(target, front)
-    if (!isLinked || !target.core || target.isPaused || isBlocked || target.core.holds(address))
-      return
+  #front(id: string): Machine {
+    return this.#fronts.find((each) => each.id === id)!
+  }
+
+  /** Whether TCP passes in both directions. */
+  #isLinked(a: Machine, b: Machine): boolean {
+    const isBlocked = [`${a.id} ${b.id}`, `${b.id} ${a.id}`].some((way) => this.#blocked.has(way))
+    return !isBlocked && this.#passes(a, b) && this.#passes(b, a)
+  }
+
+  /** Returns whether the address has moved. */
+  #move(front: Machine, { address, to }: PlannedMove): boolean {
+    const target = this.#front(to)
+    if (!this.#isLinked(front, target) || !target.core || target.isPaused) return false
+    if (target.core.holds(address)) return false
+    this.#passages.moved(address, front.id, to, this.#nowMs)
     const { term } = front.core!.view(this.#nowMs).find((each) => each.address === address)!
     this.#note(`${front.id} hands ${address} to ${to}`)
     this.#stats.moves++
@@ -445,6 +466,7 @@ class AddressesRun {
     target.core.handedHere(address, term + 1, this.#nowMs)
     this.#take(target, address)
     this.#step(target)
+    return true
   }
 
   #has(machine: Machine, address: string): boolean {
