@@ -11,6 +11,7 @@ import { until } from '../helpers/until.ts'
 
 const PACKAGES = {
   bookworm: 'logrotate needrestart sudo curl bash-completion zsh',
+  'bookworm-nftables': 'nftables',
   'bookworm-postgres':
     'postgresql-15 pg-auto-failover-cli postgresql-15-auto-failover iputils-ping',
 }
