@@ -2,6 +2,15 @@
 import { once } from 'node:events'
 import { connect, type Socket } from 'node:net'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { Option } from 'commander'
+import {
+  breakagesAt,
+  breakMove,
+  type Consequences,
+  MOVE_STEPS,
+  PASSING_STEPS,
+  startPausingFronts,
+} from '../test/addresses/broken-moves.ts'
 import { isInstalled } from '../test/addresses/programs.ts'
 import { ADDRESS, PORTS } from '../test/addresses/rig.ts'
 import { quantile } from '../test/helpers/load.ts'
@@ -13,7 +22,8 @@ import { enterOwnNetwork } from './own-network.ts'
 import { formatTable, progress } from './report.ts'
 import { inRounds } from './rounds.ts'
 
-const PARTS = ['planned', 'failures']
+const USUAL_PARTS = ['planned', 'failures']
+const PARTS = [...USUAL_PARTS, 'steps']
 const SYSTEMS = ['aries', 'haproxy']
 const PEER = 'HAProxy with keepalived'
 /** Each WebSocket sends once in this time, and each busy connection. */
@@ -30,6 +40,8 @@ interface Options extends RunOptions {
   readonly busy: number
   readonly only?: readonly string[]
   readonly systems?: readonly string[]
+  readonly passOn?: boolean
+  readonly steps?: readonly string[]
 }
 
 export interface PlannedRow {
@@ -142,6 +154,30 @@ async function failures(name: string, system: System): Promise<FailureRow[]> {
   return rows
 }
 
+interface StepRow extends Consequences {
+  readonly step: string
+  readonly failure: string
+}
+
+/** Throws if the fronts do not recover. */
+async function brokenMoves({ passOn = false, steps }: Options): Promise<StepRow[]> {
+  const chosen = (passOn ? PASSING_STEPS : MOVE_STEPS).filter(
+    (each) => steps?.includes(each) ?? true,
+  )
+  const rig = await startPausingFronts(passOn)
+  const rows: StepRow[] = []
+  try {
+    for (const breakage of breakagesAt(chosen)) {
+      const failure = `the ${breakage.victim} loses its ${breakage.loses}`
+      progress(`${breakage.step}: ${failure}`)
+      rows.push({ step: breakage.step, failure, ...(await breakMove(rig, breakage)) })
+    }
+    return rows
+  } finally {
+    await rig.stop()
+  }
+}
+
 async function using<T>(
   starting: Promise<System>,
   use: (system: System) => Promise<T>,
@@ -156,14 +192,16 @@ async function using<T>(
 
 async function run(options: Options): Promise<Outcome> {
   await enterOwnNetwork()
-  const { only = PARTS, systems = SYSTEMS } = options
+  const { only = USUAL_PARTS, passOn = false, systems = SYSTEMS } = options
   const hasPeer = systems.includes('haproxy') && ['haproxy', 'keepalived'].every(isInstalled)
   const origin = await startOrigin()
   const moved: PlannedRow[] = []
   if (only.includes('planned')) {
     if (systems.includes('aries'))
       moved.push(
-        ...(await using(startAries('lan', true), (each) => planned('Aries', each, options))),
+        ...(await using(startAries('lan', true, passOn), (each) =>
+          planned('Aries', each, options),
+        )),
       )
     if (hasPeer)
       moved.push(...(await using(startHaproxy(), (each) => planned(PEER, each, options))))
@@ -172,16 +210,19 @@ async function run(options: Options): Promise<Outcome> {
     const rows: FailureRow[] = []
     for (const preset of systems.includes('aries') ? ['local', 'lan'] : []) {
       rows.push(
-        ...(await using(startAries(preset, false), (each) => failures(`Aries, ${preset}`, each))),
+        ...(await using(startAries(preset, false, passOn), (each) =>
+          failures(`Aries, ${preset}`, each),
+        )),
       )
     }
     if (hasPeer) rows.push(...(await using(startHaproxy(), (each) => failures(PEER, each))))
     return rows
   })
   origin.kill()
+  const broken = only.includes('steps') ? await brokenMoves(options) : []
   const own = moved.filter(({ system }) => system !== PEER)
   return {
-    rows: [...moved, ...failed],
+    rows: [...moved, ...failed, ...broken],
     paragraphs: [
       formatTable(moved, [
         { key: 'system', title: 'planned changes' },
@@ -201,6 +242,12 @@ async function run(options: Options): Promise<Outcome> {
         { key: 'servedMs', title: 'served again after ms', spread: true },
         { key: 'toldMs', title: 'silent client told after ms', spread: true },
       ]),
+      formatTable(broken, [
+        { key: 'step', title: 'step of a move' },
+        { key: 'failure', title: 'what' },
+        { key: 'unservedMs', title: 'new clients unserved for ms' },
+        { key: 'twoHoldersMs', title: 'two holders for ms' },
+      ]),
       hasPeer || !systems.includes('haproxy')
         ? ''
         : 'for the peer: apt-get install haproxy keepalived',
@@ -218,6 +265,8 @@ await runBenchmark<Options>({
     countOption('--busy <n>', 'HTTP/1.1 connections, each with a request every second', 1_000),
     listOption('--only', 'what to measure', PARTS),
     listOption('--systems', 'what holds the address', SYSTEMS),
+    new Option('--pass-on', 'with `front.passOn`'),
+    listOption('--steps', 'where `--only steps` breaks a move', PASSING_STEPS),
   ],
   rounds: 3,
   quick: { rounds: 1, seconds: 30, sockets: 1_000, busy: 100 },

@@ -5,11 +5,14 @@
  */
 import { cpSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { Option } from 'commander'
 import { TestCluster } from '../test/helpers/cluster.ts'
 import { Operator } from '../test/helpers/operator.ts'
 import { objects, writeProject } from '../test/helpers/project-cluster.ts'
 import { type Outcome, type RunOptions, runBenchmark } from './benchmark.ts'
-import { countOption, namesOption } from './options.ts'
+import { countOption, listOption, namesOption } from './options.ts'
+import { enterOwnNetwork } from './own-network.ts'
+import { NETWORKS, rebootFront } from './reboot-answers.ts'
 import { type Column, formatTable, progress } from './report.ts'
 import { inRounds } from './rounds.ts'
 import { reasonOf, startShortRequests } from './short-requests.ts'
@@ -18,6 +21,8 @@ interface Options extends RunOptions {
   readonly event: readonly string[]
   readonly answers: number
   readonly seconds: number
+  readonly reboot?: boolean
+  readonly network?: readonly string[]
 }
 
 const TOKEN_PAUSE_MS = 500
@@ -89,6 +94,7 @@ const COLUMNS: readonly Column<Row>[] = [
 ]
 
 async function run(options: Options): Promise<Outcome> {
+  if (options.reboot) return enterOwnNetwork().then(() => rebootFront(options))
   const faults: string[] = []
   const rows: Row[] = []
   for (const event of EVENTS.filter(({ name }) => options.event.includes(name))) {
@@ -222,6 +228,11 @@ await runBenchmark<Options>({
     namesOption('--event', EVENTS),
     countOption('--answers <n>', 'answers that run when an event begins', 100),
     countOption('--seconds <n>', 'length of each answer', 240),
+    new Option(
+      '--reboot',
+      'in place of the events, reboot the holder of a virtual IP, once (root)',
+    ),
+    listOption('--network', 'what the network of --reboot has', NETWORKS),
   ],
   rounds: 1,
   quick: { seconds: 20 },

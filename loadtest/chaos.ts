@@ -34,6 +34,7 @@ interface Options {
   readonly guests: number
   readonly keep?: boolean
   readonly addresses?: boolean
+  readonly passOn?: boolean
   readonly releases?: boolean
 }
 
@@ -166,6 +167,9 @@ const program = new Command('chaos')
       '--addresses',
       'drain, kill and cut off fronts with virtual addresses instead (root)',
     ).conflicts(['store', 'rate', 'guests', 'keep', 'history']),
+  )
+  .addOption(
+    new Option('--pass-on', 'as --addresses, with `front.passOn`').implies({ addresses: true }),
   )
   .addOption(
     new Option(

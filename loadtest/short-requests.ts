@@ -14,17 +14,24 @@ export interface ShortTally {
   readonly examples: readonly string[]
 }
 
+async function fetchWhole(url: string): Promise<void> {
+  const response = await fetch(url, { signal: AbortSignal.timeout(TIMEOUT_MS) })
+  const text = await response.text()
+  if (!response.ok) throw new Error(`${response.status} ${text}`)
+}
+
 /** Asks `urls` in turn, until the returned function is called. */
-export function startShortRequests(urls: readonly string[]): () => Promise<ShortTally> {
+export function startShortRequests(
+  urls: readonly string[],
+  request = fetchWhole,
+): () => Promise<ShortTally> {
   const failures: string[] = []
   let slowestMs = 0
   let slowest = ''
   const ask = async (url: string): Promise<void> => {
     const beganMs = performance.now()
     try {
-      const response = await fetch(url, { signal: AbortSignal.timeout(TIMEOUT_MS) })
-      const text = await response.text()
-      if (!response.ok) failures.push(`${url}: ${response.status} ${text}`)
+      await request(url)
     } catch (error) {
       failures.push(`${url}: ${reasonOf(error)}`)
     }

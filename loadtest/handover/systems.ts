@@ -8,6 +8,7 @@ import { exitOf, signalTree } from '../../test/helpers/exit.ts'
 import { leash } from '../../test/helpers/leash.ts'
 import { SWITCH_ADDRESS } from '../../test/helpers/machines.ts'
 import { until } from '../../test/helpers/until.ts'
+import { progress } from '../report.ts'
 
 export interface System {
   readonly rig: Rig
@@ -30,7 +31,11 @@ export async function holderOf({ rig }: System): Promise<string> {
   return rig.machinesWith(ADDRESS)[0]!
 }
 
-export async function startAries(preset: string, hasNode: boolean): Promise<System> {
+export async function startAries(
+  preset: string,
+  hasNode: boolean,
+  passOn: boolean,
+): Promise<System> {
   const rig = await Rig.create({
     heuristics: 'all',
     fronts: 2,
@@ -39,7 +44,7 @@ export async function startAries(preset: string, hasNode: boolean): Promise<Syst
     config: {
       gossip: { preset },
       host: { spare: false },
-      front: { connectionsMax: 100_000 },
+      front: { connectionsMax: 100_000, passOn },
       routes: [{ path: '/number/*', upstreams: [`http://${SWITCH_ADDRESS}:${PORTS.upstream}`] }],
     },
   })
@@ -49,6 +54,8 @@ export async function startAries(preset: string, hasNode: boolean): Promise<Syst
     async handOver(id) {
       const [move] = await rig.handOver(id)
       if (move?.failure !== null) throw new Error(`the move has failed: ${move?.failure}`)
+      if (passOn && move.finishedMs === undefined) throw new Error('nothing was passed on')
+      progress(`the front reports a pause of ${move.pauseMs} ms`)
     },
     kill: async (id) => void (await rig.end(id, 'SIGKILL')),
     start: (id) => rig.start(id),

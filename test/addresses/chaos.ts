@@ -44,6 +44,7 @@ export interface AddressChaosOptions {
   /** Only faults whose name contains this text. */
   readonly only: string
   readonly preset?: PresetName | undefined
+  readonly passOn?: boolean | undefined
   readonly progress: (line: string) => void
   readonly signal: AbortSignal
 }
@@ -163,7 +164,7 @@ const FAULTS: Readonly<Record<string, Fault>> = {
 
 /** Needs `inOwnNetwork`. After an abort the caller has to exit, because a fault may still wait for its fronts. */
 export async function addressChaos(options: AddressChaosOptions): Promise<AddressChaosResult> {
-  const { seed, preset = 'lan', progress, signal } = options
+  const { seed, preset = 'lan', passOn = false, progress, signal } = options
   const aborted = once(signal, 'abort')
   const chance = new Chance(`chaos ${seed}`)
   const network = networkOf(seed)
@@ -179,7 +180,7 @@ export async function addressChaos(options: AddressChaosOptions): Promise<Addres
     hasNode: true,
     // Otherwise an address might move to a front just before that is killed, and no loss could be told from another.
     virtualAddresses: addresses.map((address) => ({ address, failback: false })),
-    config: { gossip: { preset }, front: { moveTls: true, moveTimeoutMs: 20_000 } },
+    config: { gossip: { preset }, front: { moveTls: true, passOn, moveTimeoutMs: 20_000 } },
   })
   const names = Object.keys(FAULTS).filter((name) => name.includes(options.only))
   const clients = new Map<string, CheckedClient[]>()
@@ -227,6 +228,10 @@ export async function addressChaos(options: AddressChaosOptions): Promise<Addres
     }
     if (result.violations.length === 0)
       for (const address of addresses) await finish(address, false)
+    if (passOn)
+      await until('nothing is left of the moves', () =>
+        rig.ids.every((id) => rig.tracesAt(id).length === 0),
+      )
   }
   try {
     // The signal may have reached the members, too, so what follows it is not judged.
