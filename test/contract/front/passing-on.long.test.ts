@@ -106,6 +106,25 @@ t.test('three fronts behind NAT and strict firewalls', { skip }, async (t) => {
     await undrain(...holders)
   })
 
+  await t.test('the unread rest of a finished response follows', async (t) => {
+    const holder = await rig.holder(ADDRESS)
+    const socket = connect(PORTS.http, ADDRESS).pause()
+    socket.write('GET /held HTTP/1.0\r\n\r\n')
+    await until('the download runs', () => upstream.responses.length === 1)
+    const response = upstream.responses.pop()!
+    let bytes = 'first '.length
+    await until('the client takes no more', () => {
+      bytes += 4_000
+      response.write('x'.repeat(4_000))
+      return /timer:\(persist/.test(rig.run(holder, 'ss', '-to'))
+    })
+    response.end()
+    await until('the front has closed', () => /FIN-WAIT-1/.test(rig.run(holder, 'ss', '-t')))
+    t.match(await (await drain(ADDRESS)).move, { moved: { closing: 1 } })
+    t.equal((await text(socket)).split('\r\n\r\n')[1]!.length, bytes)
+    await undrain(holder)
+  })
+
   await t.test('--finish-timeout cuts the answers, and ends the drain', async (t) => {
     const answers = await upstream.start(ADDRESS)
     const { from, move } = await drain(ADDRESS, '--finish-timeout', '0')
