@@ -305,11 +305,13 @@ class RunningFront implements Running {
 
   /** After a crash or a second signal, the old connections of a virtual IP get no more time than other responses. */
   #addressLimits(sinceMs: number): WaitLimits {
-    const limits = this.#waitLimits(sinceMs)
     const { front } = this.#member.config
-    if (!front.passOn || (this.#stopPace ?? 'patient') === 'patient') return limits
-    const endMs = this.#front.beginWait().sinceMs + front.drainTimeoutMs
-    const leftMs = Math.max(0, endMs - performance.now())
+    if (!front.passOn || this.#stopPace === undefined) return this.#waitLimits(sinceMs)
+    // The stop may have waited already, and its unit allows one wait.
+    const stopMs = this.#front.beginWait().sinceMs
+    const limits = this.#waitLimits(Math.min(sinceMs, stopMs))
+    if (this.#stopPace === 'patient') return limits
+    const leftMs = Math.max(0, stopMs + front.drainTimeoutMs - performance.now())
     return { ...limits, deadlineLeftMs: Math.min(leftMs, limits.deadlineLeftMs ?? leftMs) }
   }
 

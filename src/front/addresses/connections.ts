@@ -293,15 +293,25 @@ export class AddressConnections implements ClientWatcher {
     }
   }
 
-  #freezeBatch({ departure: { parked }, frozen, isReached }: Outgoing): Batch | undefined {
+  #freezeBatch({ departure, frozen, isReached }: Outgoing): Batch | undefined {
+    const { parked } = departure
     const batch: Carried[] = []
     let bytes = 0
     while (parked.length > 0 && batch.length < BATCH.connections && bytes < BATCH.bytes) {
       const each = parked.shift()!
       const { carried } = each
       frozen.push(each)
-      if (isReached) dropAll(each.fd)
-      carried.tcp = freeze(each.fd, carried.unread)
+      try {
+        if (isReached) dropAll(each.fd)
+        carried.tcp = freeze(each.fd, carried.unread)
+      } catch (err) {
+        if (!isReached) throw err
+        // The address has moved already, so failing would end all connections of this shard.
+        this.#deps.log.warn({ err }, 'a connection cannot follow its virtual IP, and finishes here')
+        departure.refuse(each.tracked)
+        this.#wake(frozen.pop()!, thawReached)
+        continue
+      }
       if (carried.tcp === undefined) {
         // Its owner learns how it has ended.
         this.#resume(frozen.pop()!)

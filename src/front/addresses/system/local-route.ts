@@ -40,7 +40,8 @@ export function removeLocalRoute(address: string): void {
   const ip = ipBytes(address)
   try {
     withSocket([NETLINK, RAW], (fd) => {
-      while (netlinkRequest(fd, DELETE_RULE, 0, ruleOf(ip)) === 0);
+      // Each request removes one rule: that of TCP, or that of ICMP.
+      for (let i = 0; i < 2; i++) netlinkRequest(fd, DELETE_RULE, 0, ruleOf(ip))
       netlinkRequest(fd, DELETE_ROUTE, 0, routeOf(ip))
     })
   } catch {
