@@ -173,6 +173,15 @@ export class AddressConnections implements ClientWatcher {
 
     // At the same front, if packets are passed on. `leaver.ts` has the order.
 
+    /** The ports whose packets are to be passed, and whether a NAT rule applies to a connection. */
+    passable: ({ address }: At): { ports: number[]; isTranslated: boolean } => {
+      const departure = this.#departure({ address })
+      const open = departure.open()
+      // A listener that was removed may still have connections. A Unix socket has no port.
+      const all = [...this.#deps.listeners.sockets(), ...open.map(({ ends }) => ends)]
+      const ports = [...new Set(all.map(({ port }) => port))].filter((port) => port !== 0)
+      return { ports, isTranslated: open.some((tracked) => departure.isTranslated(tracked)) }
+    },
     /** Lets new connections send without their address, and with `address` also those that are open there. */
     keepAnswering: ({ address }: Partial<At>): void => {
       for (const { fd, port } of this.#deps.listeners.sockets()) if (port !== 0) keepSending(fd)
@@ -199,7 +208,8 @@ export class AddressConnections implements ClientWatcher {
             this.#resume(each)
           }
         }
-        return { batch: this.#freezeBatch(outgoing), isDone: departure.isDone }
+        const batch = this.#freezeBatch(outgoing)
+        return { batch, isMoving: finishing!.isMoving, isDone: departure.isDone }
       })
     },
     followed: ({ address, isRefused }: At & { isRefused: boolean }): void => {

@@ -201,6 +201,7 @@ export class Departure {
   async park(): Promise<void> {
     this.#stay()
     await this.parkSessions(this.sessions())
+    await this.whenParked()
     const { closing, tracker } = this.#deps
     for (const each of [...this.parked.splice(0), ...closing.take(this.#address, this.covers)]) {
       const mayMove = this.#queueBytesMax !== undefined && !this.#isTiedHere(each.tracked, each.fd)
@@ -213,16 +214,21 @@ export class Departure {
     }
   }
 
-  /** Parks those that can move. Resolves when all that is being parked is in `parked`. */
-  async parkSessions(all: readonly (readonly [Tracked, ClientSession])[]): Promise<void> {
+  /** Parks the sessions that can move. Resolves when they are in `parked`. */
+  parkSessions(all: readonly (readonly [Tracked, ClientSession])[]): Promise<void> {
     const { sessions } = this.#deps
     const moving = all.filter(([each, one]) => each.stream && this.mayMove(each) && isSettled(one))
-    const prepared = sessions.prepareHandOver(moving.map(([, session]) => session))
-    await Promise.race([prepared, sleep(HOSTS_TIMEOUT_MS, undefined, { ref: false })])
-    for (const [tracked, session] of moving) {
-      if (tracked.stream && isSettled(session)) this.#park(tracked, takeSession(sessions, session))
+    const parkAll = async (): Promise<void> => {
+      const prepared = sessions.prepareHandOver(moving.map(([, session]) => session))
+      await Promise.race([prepared, sleep(HOSTS_TIMEOUT_MS, undefined, { ref: false })])
+      const parking: Promise<void>[] = []
+      for (const [tracked, session] of moving) {
+        if (tracked.stream && isSettled(session))
+          parking.push(this.#park(tracked, takeSession(sessions, session)))
+      }
+      await Promise.all(parking)
     }
-    await Promise.all(this.#parking)
+    return this.#whileParking(parkAll())
   }
 
   /** Parks some of the closing sockets that can move. */
@@ -267,16 +273,26 @@ export class Departure {
     }
   }
 
+  /** Whether a connection is parked, or is being parked. */
+  get isParking(): boolean {
+    return this.parked.length + this.#parking.size > 0
+  }
+
   /** Whether no connection is left, not even one that is parked or closing. */
   get isDone(): boolean {
     const { tracker, closing } = this.#deps
-    if (this.parked.length + this.#parking.size > 0 || tracker.has(this.#address)) return false
+    if (this.isParking || tracker.has(this.#address)) return false
     return closing.filesAt(this.#address).length === 0
   }
 
   /** Resolves when `parked` is complete. */
   async stop(): Promise<void> {
     this.#stay()
+    await this.whenParked()
+  }
+
+  /** Resolves when the connections that are being parked now are in `parked`. */
+  async whenParked(): Promise<void> {
     await Promise.all(this.#parking)
   }
 
@@ -333,8 +349,12 @@ export class Departure {
   }
 
   /** It works on this machine only: its client has the address as its source, too, or a NAT rule applies to it. */
-  #isTiedHere(tracked: Tracked, fd = handleOf(tracked.stream!).fd ?? -1): boolean {
-    if (tracked.ends.client === this.#address) return true
+  #isTiedHere(tracked: Tracked, fd?: number): boolean {
+    return tracked.ends.client === this.#address || this.isTranslated(tracked, fd)
+  }
+
+  /** Whether a NAT rule of this machine has changed the destination of the connection. */
+  isTranslated(tracked: Tracked, fd = handleOf(tracked.stream!).fd ?? -1): boolean {
     if (this.#translated === undefined) return false
     const is = this.#translated.get(tracked) ?? isTranslated(fd, tracked.ends)
     this.#translated.set(tracked, is)
@@ -402,8 +422,12 @@ export class Departure {
     this.#leaving.set(tracked, http)
     http.leave((unread) => {
       this.#leaving.delete(tracked)
-      this.#park(tracked, [{ kind: 'http1' }, unread ? [unread] : []])
+      void this.#park(tracked, [{ kind: 'http1' }, unread ? [unread] : []])
     })
+  }
+
+  isLeaving(tracked: Tracked): boolean {
+    return this.#leaving.has(tracked)
   }
 
   #stay(): void {
@@ -411,7 +435,7 @@ export class Departure {
     this.#leaving.clear()
   }
 
-  #park(tracked: Tracked, taken: [Content, Buffer[]]): void {
+  #park(tracked: Tracked, taken: [Content, Buffer[]]): Promise<void> {
     const { tracker, log } = this.#deps
     const stream = tracked.stream!
     tracker.setStream(tracked, undefined)
@@ -428,10 +452,13 @@ export class Departure {
       stream.destroy()
       tracker.remove(tracked)
     }
-    const parking = park(stream, tracked, taken)
-      .then(parked, failed)
-      .finally(() => this.#parking.delete(parking))
+    return this.#whileParking(park(stream, tracked, taken).then(parked, failed))
+  }
+
+  #whileParking(work: Promise<void>): Promise<void> {
+    const parking = work.finally(() => this.#parking.delete(parking))
     this.#parking.add(parking)
+    return parking
   }
 }
 

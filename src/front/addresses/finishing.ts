@@ -1,4 +1,5 @@
 /** The connections of one shard at an address that has moved on. They follow it in batches, or end here in their time. */
+import { setTimeout as sleep } from 'node:timers/promises'
 import { reset } from '../../net/reset.ts'
 import type { ClientSession } from '../../wire/sessions/client-session.ts'
 import { LASTING_GRACE_MS } from '../forward/engine.ts'
@@ -11,11 +12,15 @@ import type { Tracked } from './tracker.ts'
 /** A connection pauses while its batch moves. */
 const BATCH_CONNECTIONS = 50
 const LOOK_MS = 50
+/** A batch that takes longer to park, because its host is blocked or a client does not read, holds no other batch up. */
+const PARK_MS = 50
+
+type Next = readonly [Tracked, ClientSession | undefined]
 
 export class Finishing {
   readonly #departure: Departure
-  /** Those that are next to move. */
-  #queue: [Tracked, ClientSession | undefined][] = []
+  /** The connections that are next to move, by their host. A batch waits for its host, so it has only one. */
+  #queues: Next[][] = []
   /** The HTTP connections that were asked to close, and when they last had a request. */
   readonly #busyMs = new WeakMap<Tracked, number>()
   #dismissedSessions = 0
@@ -26,25 +31,36 @@ export class Finishing {
     this.#departure = departure
   }
 
+  /** Whether connections are on their way to the holder. */
+  get isMoving(): boolean {
+    return this.#queues.length > 0 || this.#departure.isParking
+  }
+
   /** Ends what is due, and parks the next batch. */
   async step(due: Due): Promise<void> {
     const departure = this.#departure
     const nowMs = performance.now()
     const dueText = `${due.lasting} ${due.cutsResponses}`
-    if (dueText !== this.#lastDue || (this.#queue.length === 0 && nowMs >= this.#nextLookMs)) {
+    if (dueText !== this.#lastDue || (this.#queues.length === 0 && nowMs >= this.#nextLookMs)) {
       this.#lastDue = dueText
       this.#look(due, nowMs)
       // With many connections, a look at all of them takes time from their clients.
       this.#nextLookMs = nowMs + Math.max(LOOK_MS, 10 * (performance.now() - nowMs))
     }
-    while (this.#queue.length > 0 && departure.parked.length === 0) {
-      const next = this.#queue.splice(-BATCH_CONNECTIONS)
-      for (const [tracked, session] of next) if (!session) departure.leave(tracked)
-      await departure.parkSessions(
-        next.flatMap(([tracked, session]) => (session ? [[tracked, session] as const] : [])),
-      )
-    }
+    if (departure.parked.length === 0) await this.#parkBatch()
     if (departure.parked.length === 0) departure.parkClosing(BATCH_CONNECTIONS)
+  }
+
+  /** The hosts take turns. */
+  async #parkBatch(): Promise<void> {
+    const queue = this.#queues.shift() ?? []
+    const batch = queue.splice(-BATCH_CONNECTIONS)
+    if (queue.length > 0) this.#queues.push(queue)
+    const departure = this.#departure
+    for (const [tracked, session] of batch) if (!session) departure.leave(tracked)
+    const sessions = batch.flatMap(([each, session]) => (session ? [[each, session] as const] : []))
+    const parked = sessions.length > 0 ? departure.parkSessions(sessions) : departure.whenParked()
+    await Promise.race([parked, sleep(PARK_MS)])
   }
 
   #look(due: Due, nowMs: number): void {
@@ -57,18 +73,20 @@ export class Finishing {
       sessions.filter(([tracked, session]) => !departure.mayMove(tracked) && isSettled(session)),
       due.sessions,
     )
-    this.#queue = []
+    const ready: Next[] = []
     for (const tracked of departure.open()) {
       const http = httpOf(tracked)
       const session = sessionOf.get(tracked)
+      if (session?.isLeaving || departure.isLeaving(tracked)) continue
       const isReady = http instanceof Http1Connection || (session && isSettled(session))
-      if (isReady && departure.mayMove(tracked)) this.#queue.push([tracked, session])
+      if (isReady && departure.mayMove(tracked)) ready.push([tracked, session])
       else if (http) this.#askToClose(tracked, due.lasting === 'run' ? LASTING_GRACE_MS : 0, nowMs)
       else if (due.lasting === 'reset') {
         departure.noteEnd(tracked)
         reset(tracked.stream!)
       }
     }
+    this.#queues = [...Map.groupBy(ready, ([, session]) => session?.link).values()]
   }
 
   /** A client may be sending a request, so its connection closes only after `idleMs` without one. */

@@ -7,6 +7,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { EndedKind, MovedKind } from '../../admin/address-info.ts'
 import { limitReached } from '../../base/limits.ts'
+import type { Logger } from '../../base/log.ts'
 import type { Batch } from './connections.ts'
 import type { Room } from './departure.ts'
 import type { OpenPassage } from './passages.ts'
@@ -30,6 +31,7 @@ interface LeaverInit extends Room {
 }
 
 interface LeaverDeps {
+  readonly log: Logger
   readonly open: OpenPassage
   readonly shards: readonly ShardPort[]
   readonly timeLeft: () => TimeLeft
@@ -56,7 +58,7 @@ export async function finishConnections(
 ): Promise<Finished> {
   const { open } = deps
   const finished: Finished = { kinds: [], ended: [], left: [], pauseMs: 0, ms: 0 }
-  const serving = new Set(deps.shards)
+  const failed = new Set<ShardPort>()
   /** Resolves with false if the holder has refused it. */
   const send = async ({ packed, kinds }: Batch): Promise<boolean> => {
     const lost = await open.link.port.call('follow', { address, packed }).catch(() => kinds.length)
@@ -66,40 +68,49 @@ export async function finishConnections(
     return true
   }
   const step = async (shard: ShardPort, due: Due): Promise<'moves' | 'waits' | 'done'> => {
+    if (failed.has(shard)) return 'done'
     const startMs = performance.now()
     const call = callAll([shard])
     try {
-      const { batch, isDone } = (await call('finish', { address, queueBytesMax, due }))[0]!
-      if (batch === undefined) return isDone ? 'done' : 'waits'
+      const [answer] = await call('finish', { address, queueBytesMax, due })
+      const { batch, isMoving, isDone } = answer!
+      if (batch === undefined) return isMoving ? 'moves' : isDone ? 'done' : 'waits'
       await call('followed', { address, isRefused: !(await send(batch)) })
       finished.pauseMs = Math.max(finished.pauseMs, Math.round(performance.now() - startMs))
       return 'moves'
-    } catch {
-      // The shard has crashed or hangs. The others go on.
-      serving.delete(shard)
+    } catch (err) {
+      deps.log.warn(
+        { address, err },
+        'a shard (a thread that serves clients) has crashed or hangs, so its connections at a virtual IP that has moved may be lost',
+      )
+      failed.add(shard)
       return 'done'
     }
   }
   const startMs = performance.now()
+  /** When any shard last had work. */
   let busyMs = startMs
   let finishMs: number | undefined
   let deadlineMs: number | undefined
-  while (!open.closed.signal.aborted && !deps.isBack()) {
-    const ms = performance.now() - startMs
-    const { finishLeftMs, deadlineLeftMs } = deps.timeLeft()
-    finishMs = lowered(finishMs, ms, finishLeftMs)
-    deadlineMs = lowered(deadlineMs, ms, deadlineLeftMs)
-    const due = dueAfter(ms, { ...times, finishMs, deadlineMs })
-    const states = await Promise.all(Array.from(serving, (shard) => step(shard, due)))
-    if (due.cutsAll) break
-    if (states.some((state) => state !== 'done') || deps.hasReplacedWork())
-      busyMs = performance.now()
-    if (states.includes('moves')) continue
-    const quietMs = performance.now() - busyMs
-    if (due.cutsResponses || quietMs > QUIET_MS.max) break
-    if (quietMs > QUIET_MS.min && !hasUnfinishedSockets(address)) break
-    await sleep(POLL_MS)
+  /** No shard waits for another, because its parked connections would pause meanwhile. */
+  const drive = async (shard: ShardPort): Promise<void> => {
+    while (!open.closed.signal.aborted && !deps.isBack()) {
+      const ms = performance.now() - startMs
+      const { finishLeftMs, deadlineLeftMs } = deps.timeLeft()
+      finishMs = lowered(finishMs, ms, finishLeftMs)
+      deadlineMs = lowered(deadlineMs, ms, deadlineLeftMs)
+      const due = dueAfter(ms, { ...times, finishMs, deadlineMs })
+      const state = await step(shard, due)
+      if (due.cutsAll) return
+      if (state !== 'done' || deps.hasReplacedWork()) busyMs = performance.now()
+      if (state === 'moves') continue
+      const quietMs = performance.now() - busyMs
+      if (due.cutsResponses || quietMs > QUIET_MS.max) return
+      if (quietMs > QUIET_MS.min && !hasUnfinishedSockets(address)) return
+      await sleep(POLL_MS)
+    }
   }
+  await Promise.all(deps.shards.map(drive))
   const end = async (shard: ShardPort): Promise<void> => {
     const [outcome] = await callAll([shard])('finished', { address, isBack: deps.isBack() })
     for (const kind of outcome!.ended) finished.ended.push(kind)

@@ -70,15 +70,14 @@ export class Passages {
       const place = await link.port
         .call('openPassage', { address, from: self, place: passage.place })
         .catch(at(peer))
-      const prepare = async (): Promise<boolean> => {
+      const prepare = async () => {
         await passage.connect(place)
-        passage.setReceiving(true)
+        passage.setReceiving('all')
         return passage.probe()
       }
-      if (await prepare().catch(at(self))) return open
-      throw new Error(
-        'a packet with the source address of a client does not get from one front to the other and back; check whether the network verifies source addresses, and that the output chains of both firewalls accept `ct state untracked`',
-      )
+      const failed = await prepare().catch(at(self))
+      if (failed === undefined) return open
+      throw new Error(failed === 'passing' ? NOT_PASSED : `at ${peer}, ${NOT_DELIVERED}`)
     } catch (thrown) {
       await this.close(address)
       throw thrown
@@ -89,12 +88,16 @@ export class Passages {
   async #join(address: string, peer: string, link: Link): Promise<OpenPassage> {
     const why = this.whyNot(address)
     if (why !== undefined) throw new Error(why)
-    await callAll(this.#deps.shards())('keepAnswering', {})
+    const all = callAll(this.#deps.shards())
+    const found = await all('passable', { address })
+    if (found.some(({ isTranslated }) => isTranslated)) throw new Error(TRANSLATED)
+    await all('keepAnswering', {})
     if (this.at(address)?.peer !== peer) await this.close(address)
     if (!link.isOpen) throw new Error('the connection to the other front has closed')
     const open = this.at(address) ?? this.#create(address, peer, link)
     if (open.peer !== peer) throw new Error(`it passes packets to ${open.peer}`)
     open.link = link
+    open.passage.addPorts(found.flatMap(({ ports }) => ports))
     return open
   }
 
@@ -121,6 +124,7 @@ export class Passages {
         link.watch('the other front does not answer')
         const { passage } = await this.#join(params.address, params.from, link as Link)
         await passage.connect(params.place)
+        passage.setReceiving('probes')
         return passage.place
       },
       /** The address is about to come here. */
@@ -150,7 +154,7 @@ export class Passages {
     const { self } = this.#deps
     if (!survives({ self, peer: open.peer, role: open.passage.role }, holder)) {
       void this.close(address)
-    } else if (holder === self) open.passage.setReceiving(false)
+    } else if (holder === self) open.passage.setReceiving('nothing')
   }
 
   /** Closes those to other fronts than `heard`, and those of other addresses. */
@@ -184,3 +188,9 @@ export class Passages {
 }
 
 const CLOSED = 'the receiving front has stopped passing packets on'
+const NOT_PASSED =
+  'a packet with the source address of a client does not get from one front to the other and back; check whether the network verifies source addresses, and that the output chains of both firewalls accept `ct state untracked`'
+const NOT_DELIVERED =
+  'a rule of the firewall or of policy routing drops packets to addresses that the machine does not have; exempt the virtual IP from that rule on all fronts'
+const TRANSLATED =
+  'a DNAT rule changes the destination of clients; listen at the port that the clients connect to'

@@ -2,8 +2,8 @@
 import type { FrontLink } from './front-links.ts'
 import type { PassageMethods, Passages } from './passages.ts'
 
-/** An operator who has corrected the cause sees that soon. */
-const AGAIN_MS = { failed: 15_000, passed: 600_000 }
+/** An operator who corrects a failure at once sees that soon. Each probe starts a process, so later ones come less often. */
+const AGAIN_MS = { failed: 15_000, max: 600_000 }
 
 export interface Way {
   readonly address: string
@@ -13,6 +13,7 @@ export interface Way {
 
 interface Result {
   readonly why: string | undefined
+  readonly pauseMs: number
   readonly untilMs: number
 }
 
@@ -48,13 +49,17 @@ export class PassingProbes {
   async open({ address, to, link }: Way) {
     const results = this.#results.get(link) ?? new Map<string, Result>()
     this.#results.set(link, results)
+    const note = (why: string | undefined, pauseMs: number): void => {
+      results.set(address, { why, pauseMs, untilMs: performance.now() + pauseMs })
+    }
     try {
       const open = await this.#passages.open(address, to, link)
-      results.set(address, { why: undefined, untilMs: performance.now() + AGAIN_MS.passed })
+      note(undefined, AGAIN_MS.max)
       return open
     } catch (thrown) {
       const why = (thrown as Error).message
-      results.set(address, { why, untilMs: performance.now() + AGAIN_MS.failed })
+      const last = results.get(address)
+      note(why, last?.why === why ? Math.min(2 * last.pauseMs, AGAIN_MS.max) : AGAIN_MS.failed)
       return undefined
     }
   }

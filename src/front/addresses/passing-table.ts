@@ -1,7 +1,7 @@
 /** The table of nftables by which two fronts pass each other the packets of connections that they do not have. */
 import { isIP, isIPv4 } from 'node:net'
 import type { Role } from './passing.ts'
-import { PROBE_HOPS, PROBE_SOURCE } from './system/passing-probe.ts'
+import { PROBE_HOPS, PROBE_PORT, PROBE_SOURCE } from './system/passing-probe.ts'
 
 /** Before the chains of a firewall, and before connections are tracked. The front that keeps a packet applies all those. */
 const PRIORITY = -310
@@ -17,14 +17,17 @@ export interface TableInit {
   readonly interfaceIndex: number
   readonly peer: Station
   readonly role: Role
+  /** Those of the listeners of both fronts. The packets of other programs stay where they arrive. */
+  readonly ports: readonly number[]
   /** Clients whose new connections have to wait. */
   readonly heldBack: readonly string[]
 }
 
 /** The commands that make the table, or replace its rules. */
 export function tableCommands(init: TableInit): string[] {
-  const { address, interfaceIndex, peer, role, heldBack } = init
-  if (![peer.ip, ...heldBack].every(isIP) || !/^[\da-f:]{17}$/.test(peer.mac))
+  const { address, interfaceIndex, peer, role, ports, heldBack } = init
+  const isValid = [peer.ip, ...heldBack].every(isIP) && ports.every(Number.isInteger)
+  if (!isValid || !/^[\da-f:]{17}$/.test(peer.mac))
     throw new Error('the other front has named an address that is not valid')
   const [ip, hops, tooBig, probeSource] = isIPv4(address)
     ? ['ip', 'ip ttl', 'icmp type destination-unreachable', PROBE_SOURCE[4]]
@@ -33,6 +36,7 @@ export function tableCommands(init: TableInit): string[] {
   const arrives = `iif ${interfaceIndex} ${ip} daddr ${address}`
   const isFromPeer = `ether saddr ${peer.mac}`
   const isNew = 'tcp flags & (syn | ack) == syn'
+  const toListeners = ports.length > 0 ? [`tcp dport { ${ports.join(', ')} }`] : []
   const chains = {
     // `dup` would send a packet whose hops are used up.
     pass: [`${hops} > 1 dup to ${peer.ip} device ${interfaceIndex}`, 'drop'],
@@ -47,17 +51,23 @@ export function tableCommands(init: TableInit): string[] {
     ],
     arrive: [
       `${arrives} ${ip} saddr ${probeSource} ${isFromPeer} ${hops} <= ${PROBE_HOPS} goto pass`,
-      ...heldBack.map((client) => `${arrives} ${ip} saddr ${client} ${isNew} drop`),
-      ...(role === 'probe' ? [] : ['meta l4proto tcp', tooBig]).map(
+      // A probe of delivery has come back. The kernel would log its source as a martian.
+      `${arrives} ${isFromPeer} tcp sport ${PROBE_PORT} ${hops} < ${PROBE_HOPS} drop`,
+      ...heldBack.flatMap((client) =>
+        toListeners.map((kind) => `${arrives} ${ip} saddr ${client} ${kind} ${isNew} drop`),
+      ),
+      ...(role === 'probe' ? [] : [...toListeners, tooBig]).map(
         (kind) => `${arrives} ${kind} goto sort`,
       ),
     ],
+    deliver: [`${arrives} ${ip} saddr ${peer.ip} tcp sport ${PROBE_PORT} goto pass`],
   }
   return [
     `add table ${table} { flags owner; }`,
     `add chain ${table} pass`,
     `add chain ${table} sort`,
     `add chain ${table} arrive { type filter hook prerouting priority ${PRIORITY}; }`,
+    `add chain ${table} deliver { type filter hook input priority ${PRIORITY}; }`,
     `flush table ${table}`,
     ...Object.entries(chains).flatMap(([chain, rules]) =>
       rules.map((rule) => `add rule ${table} ${chain} ${rule}`),

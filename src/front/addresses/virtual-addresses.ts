@@ -546,6 +546,7 @@ export class VirtualAddresses {
     const isBack = (): boolean => this.#held().includes(address)
     const finished = await finishConnections(
       {
+        log,
         open,
         isBack,
         shards: this.#servingShards(),

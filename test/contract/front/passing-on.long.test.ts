@@ -167,6 +167,22 @@ t.test('three fronts behind NAT and strict firewalls', { skip }, async (t) => {
     await undrain(from)
   })
 
+  await t.test("the packets of other programs stay at the holder's machine", async (t) => {
+    const answers = await upstream.start(ADDRESS, ['HTTP/1.1'])
+    const { from, to, move } = await drain(ADDRESS)
+    const translate = `chain in { type nat hook prerouting priority 0; tcp dport 80 dnat to :${PORTS.http}; }`
+    rig.run(to, 'nft', `table ip other { ${translate}; }`)
+    const count = 'chain in { type filter hook prerouting priority -400; tcp dport 80 counter; }'
+    rig.run(from, 'nft', `table ip other { ${count}; }`)
+    const response = await fetch(`http://${ADDRESS}/front`, { method: 'HEAD' })
+    t.equal(response.headers.get('aries-node'), to)
+    t.match(rig.run(from, 'nft', 'list table ip other'), / packets 0 /)
+    t.same(await answers.end(), [])
+    await move
+    await undrain(from)
+    for (const id of [from, to]) rig.run(id, 'nft', 'delete table ip other')
+  })
+
   await t.test('the address moves back, and the answers of both fronts go on', async (t) => {
     const first = await upstream.start(ADDRESS)
     const there = await drain(ADDRESS)

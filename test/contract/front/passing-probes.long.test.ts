@@ -86,6 +86,33 @@ t.test('two fronts', { skip }, async (t) => {
     await movesAsBefore(t)
   })
 
+  await t.test('a firewall that takes packets only for addresses of its machine', async (t) => {
+    const rule = 'fib daddr . iif type != { local, broadcast, multicast } drop'
+    const table = `table inet host { chain in { type filter hook prerouting priority 0; ${rule}; }; }`
+    for (const id of rig.ids) rig.run(id, 'nft', table)
+    t.teardown(() => rig.ids.forEach((id) => void rig.run(id, 'nft', 'delete table inet host')))
+    await restartStandby()
+    await says(/at f\d, a rule of the firewall or of policy routing drops packets/)
+    await movesAsBefore(t)
+  })
+
+  await t.test('clients whose port a DNAT rule changes', async (t) => {
+    const holder = await rig.holder(ADDRESS)
+    const chain = `chain in { type nat hook prerouting priority 0; tcp dport 80 dnat to :${PORTS.http}; }`
+    rig.run(holder, 'nft', `table ip ports { ${chain}; }`)
+    const socket = connect(80, ADDRESS).on('error', () => {})
+    t.teardown(() => {
+      socket.destroy()
+      rig.run(holder, 'nft', 'delete table ip ports')
+    })
+    socket.write('GET /held HTTP/1.1\r\nHost: a\r\n\r\n')
+    await once(socket, 'data')
+    await restartStandby()
+    await says(/at f\d, a DNAT rule changes the destination of clients/)
+    upstream.responses.pop()!.end()
+    await movesAsBefore(t)
+  })
+
   await t.test('no nft, and one that the kernel refuses', async (t) => {
     const folder = t.testdir()
     symlinkSync(process.execPath, join(folder, 'node'))

@@ -12,16 +12,16 @@ const RULE_PRIORITY = 75
 // rtnetlink(7) and linux/fib_rules.h
 const [NEW_ROUTE, DELETE_ROUTE, NEW_RULE, DELETE_RULE] = [24, 25, 32, 33]
 const CREATE_EXCLUSIVELY = 0x600
-const [DESTINATION, FROM_INTERFACE, TO_INTERFACE, PRIORITY, IN_TABLE, PROTOCOL] = [
-  1, 3, 4, 6, 15, 22,
+const [DESTINATION, SOURCE, FROM_INTERFACE, TO_INTERFACE, PRIORITY, IN_TABLE, PROTOCOL] = [
+  1, 2, 3, 4, 6, 15, 22,
 ]
 const [STATIC, HOST_SCOPE, LOCAL, LOOK_UP] = [4, 254, 2, 1]
 const LOOPBACK_INDEX = 1
 const [ICMP, TCP, ICMP6] = [1, 6, 58]
 const EEXIST = 17
 
-/** For what arrives at that interface. ICMP tells the connections of a smaller MTU. */
-export function addLocalRoute(address: string, interfaceName: string): void {
+/** For what arrives at that interface. ICMP tells the connections of a smaller MTU. `source`: only for its packets. */
+export function addLocalRoute(address: string, interfaceName: string, source?: string): void {
   const ip = ipBytes(address)
   withSocket([NETLINK, RAW], (fd) => {
     const add = (type: number, parts: Buffer[]): void => {
@@ -31,7 +31,7 @@ export function addLocalRoute(address: string, interfaceName: string): void {
     add(NEW_ROUTE, routeOf(ip))
     const from = attribute(FROM_INTERFACE, Buffer.from(`${interfaceName}\0`))
     for (const protocol of [TCP, ip.length === 4 ? ICMP : ICMP6])
-      add(NEW_RULE, [...ruleOf(ip), from, attribute(PROTOCOL, [protocol])])
+      add(NEW_RULE, [...ruleOf(ip, source), from, attribute(PROTOCOL, [protocol])])
   })
 }
 
@@ -58,10 +58,12 @@ function routeOf(ip: Buffer): Buffer[] {
   ]
 }
 
-function ruleOf(ip: Buffer): Buffer[] {
+function ruleOf(ip: Buffer, source?: string): Buffer[] {
+  const bits = 8 * ip.length
   return [
-    Buffer.of(familyOf(ip), 8 * ip.length, 0, 0, 0, 0, 0, LOOK_UP, 0, 0, 0, 0),
+    Buffer.of(familyOf(ip), bits, source ? bits : 0, 0, 0, 0, 0, LOOK_UP, 0, 0, 0, 0),
     attribute(DESTINATION, ip),
+    ...(source ? [attribute(SOURCE, ipBytes(source))] : []),
     words(PRIORITY, RULE_PRIORITY),
     words(IN_TABLE, TABLE),
   ]

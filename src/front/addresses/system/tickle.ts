@@ -48,13 +48,19 @@ function tryToAdmit(connections: readonly Endpoints[]): void {
   }
 }
 
-export function segment(from: Buffer, fromPort: number, to: Buffer, toPort: number): Buffer {
+export function segment(
+  from: Buffer,
+  fromPort: number,
+  to: Buffer,
+  toPort: number,
+  flags = SYN_ACK,
+): Buffer {
   const bytes = Buffer.alloc(20)
   bytes.writeUInt16BE(fromPort, 0)
   bytes.writeUInt16BE(toPort, 2)
   // With 0, a new entry of conntrack would take this for the response to a SYN, and believe its numbers.
   bytes.writeUInt32BE(1, 8)
-  bytes.set([(bytes.length / 4) << 4, SYN_ACK, 4, 0], 12)
+  bytes.set([(bytes.length / 4) << 4, flags, 4, 0], 12)
   bytes.writeUInt16BE(checksumOf([from, to, bytes], TCP + bytes.length), 16)
   return bytes
 }
