@@ -235,7 +235,7 @@ export const frontSchema = z
       .boolean()
       .default(false)
       .describe(
-        'Experimental: a virtual IP moves at once in a drain, stop, restart or failback. Its new holder passes the packets of running connections on to the old holder, which finishes them. Needs nftables. See docs/reference/high-availability.md.',
+        'A virtual IP moves at once in a drain, stop, restart or failback. Its new holder passes the packets of running connections on to the old holder, which finishes them. Needs nftables. See docs/reference/high-availability.md.',
       ),
     moveTls: z
       .boolean()
