@@ -38,7 +38,7 @@ export const configSchema = z
     edition: integer(1, 2)
       .default(1)
       .describe(
-        'Chooses the defaults that programs could notice. `2` has the better defaults (docs/reference/editions.md). Add it when all members run at least 0.8.0.',
+        'Chooses the defaults that programs could notice. `2` has the better defaults (docs/reference/editions.md).',
       ),
     map: z
       .string()

@@ -196,7 +196,7 @@ export interface WorkerDetail extends WorkerInfo {
   /** Earlier decisions, newest first. */
   readonly earlier?: readonly Decision[]
   readonly lastMove?: MoveReport
-  /** Its node moves workers only for a larger gain than usual, because moves have not helped. Only nodes up to 0.4 report it. */
+  /** Nodes no longer report it. */
   readonly caution?: Caution
 }
 
@@ -464,10 +464,7 @@ export interface NodeStatusInfo {
   readonly copies?: readonly CopyInfo[]
   /** What carries the connections of a front. */
   readonly sockets?: 'node' | 'io_uring'
-  /**
-   * How the connections that it opens to other members travel. `local`: all members are on loopback. Absent: members of
-   * 0.2.0 do not encrypt.
-   */
+  /** How the connections that it opens to other members travel. `local`: all members are on loopback. */
   readonly links?: 'encrypted' | 'plain' | 'local'
   /** The certificate by which it gets the cluster key expires then, in milliseconds since 1970. Absent: it has none. */
   readonly certificateUntilMs?: number

@@ -73,7 +73,6 @@ export function editionsPage(): string {
     markdownTable(['setting', ...titles, 'what a program notices'], rows),
     '## Adding the line',
     [
-      '- Add the line after **all members are upgraded** to 0.8.0 or later. An older member refuses the configuration with `edition: is not a known key`, and keeps the configuration that it has.',
       '- The line takes effect without a restart. If you have units or manifests of your own, [give a stop enough time](../guides/production.md#systemd) first.',
       '- A rollback to a release without the line takes its defaults away at once, also for the responses that are running.',
       '- The line belongs to the configuration of the project, and not to that of [a machine that accepts pushes](releases.md).',
