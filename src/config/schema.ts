@@ -117,7 +117,7 @@ export const configSchema = z
     finishTimeoutMs: ms
       .optional()
       .describe(
-        'Maximum time in milliseconds that running downloads, uploads and streamed responses get to finish in a deploy, a move, a drain, or a stop or restart of a member (docs/reference/running-work.md). Default: 5 minutes in edition 2. Otherwise, responses get 30 s after a deploy and 8 s at the stop of a node, and no move or drain waits for them.',
+        'Maximum time in milliseconds that running downloads, uploads and streamed responses get to finish in a deploy, a move, a drain, or a stop or restart of a member (docs/reference/running-work.md). Default: 5 minutes in edition 2, otherwise shorter limits.',
       ),
     front: frontSchema,
     balance: balanceSchema,

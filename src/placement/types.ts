@@ -117,14 +117,11 @@ export interface Decision {
   readonly failure?: string
 }
 
-/** Why a node moves workers only for a larger gain than usual. */
+/** Why a node moved workers only for a larger gain than usual. */
 export interface Caution {
-  /** How many times the usual difference in load a move needs. */
   readonly times: number
-  /** The targets of the last moves that disappointed, and how long ago that was found. */
   readonly peers: readonly string[]
   readonly ageMs: number
-  /** By how much these moves should have narrowed the difference in load, and did, as fractions of a node. */
   readonly promised: number
   readonly brought: number
 }

@@ -10,6 +10,10 @@ const SHARED = [
   '--config <file>',
   '--map <file>',
   '-e, --env <name>',
+  '--finish-timeout <duration>',
+  '--list-kept',
+  '--bind <address>',
+  '--advertise <address>',
 ]
 
 /** Generates `docs/reference/cli.md` from the help texts of commander. */
@@ -25,7 +29,8 @@ export function cliPage(): string {
   return page('Command line', [
     'Run `npx aries <command>`, or `npm run aries -- <command>` in the repository. Commands that read or change a running cluster use the admin API of any of its members (see [http-api.md](http-api.md)).',
     code(helpOf(program)),
-    'Many commands share these options:',
+    `The commands are ${commands.map((each) => `[${each.name()}](#aries-${each.name()})`).join(', ')}.`,
+    'Several commands share these options:',
     shared.join('\n'),
     'The argument `class/key` names a worker, as `aries ps` prints it.',
     ...commands.flatMap((command) => section(command, `aries ${command.name()}`)),
@@ -43,6 +48,8 @@ function helpOf(command: Command): string {
   const help = command.createHelp()
   command.configureHelp({
     ...command.configureHelp(),
+    // Each command of the program has a section with its description.
+    visibleCommands: (each) => (each.parent ? help.visibleCommands(each) : []),
     visibleArguments: (each) =>
       help.visibleArguments(each).filter((one) => one.name() !== 'class/key'),
     optionDescription: (option) =>

@@ -16,7 +16,11 @@ export function errorsPage(): string {
         `\`${name}\``,
         String(status),
         means,
-        withLinks(todo),
+        withLinks(
+          todo
+            .replace('The message gives the reason. ', '')
+            .replace(/ The message gives the reason\.$/, ''),
+        ),
       ]),
     ),
   ])

@@ -14,6 +14,8 @@ const SOURCES = [
   '../../../src/gossip/types.ts',
   '../../../src/admin/request-detail.ts',
 ]
+/** The introduction of the page names these once. */
+const COMMON_ERRORS = ['ARIES_E_BAD_REQUEST', 'ARIES_E_NODE_UNREACHABLE', 'ARIES_E_STORE']
 const SHAPES = [
   'HealthInfo',
   'ReadyInfo',
@@ -59,22 +61,28 @@ export function httpApiPage(): string {
 curl -H 'content-type: application/json' -d '{"to":"n3"}' http://127.0.0.1:7300/api/workers/counter/a/move`,
       'sh',
     ),
-    'Every front and node serves the admin API on its `admin` port, and can answer for the whole cluster. If some nodes do not respond, the result lacks their part, and the header `aries-partial` lists them. Requests and responses are JSON, and [the shapes](#shapes) are at the end of this page. A POST needs the header `content-type: application/json`, which keeps other web pages from sending it. See also [access control](admin.md) and [error codes](errors.md).',
+    'Every front and node serves the admin API on its `admin` port, and can answer for the whole cluster. If some nodes do not respond, the result lacks their part, and the header `aries-partial` lists them. Requests and responses are JSON, and [the shapes](#shapes) are at the end of this page. A POST needs the header `content-type: application/json`, which keeps other web pages from sending it. Invalid input gets `ARIES_E_BAD_REQUEST`, and a request that needs a node or the store can get `ARIES_E_NODE_UNREACHABLE` or `ARIES_E_STORE`. Each endpoint lists its other [error codes](errors.md). See also [access control](admin.md).',
     ...OPERATION_ROWS.flatMap(([, info]) => [
       `## ${info.http}`,
       info.does,
       [
-        `- returns \`${typeOf(info.http, source)}\`: ${info.answers.description}`,
+        `- returns \`${typeOf(info.http, source)}\`: ${info.answers.description}`.replace(
+          /: An empty object\.$/,
+          '',
+        ),
         ...(info.query ? [`- query: ${info.query}`] : []),
         ...(info.body ? [`- body: ${info.body.replace(/^\{.*\}/, '`$&`')}`] : []),
-        ...(info.errors.length > 0
-          ? [`- errors: ${[...new Set(info.errors)].map((each) => `\`${each}\``).join(', ')}`]
-          : []),
+        ...errorLines(info.errors),
       ].join('\n'),
     ]),
     '## Shapes',
     code(SHAPES.map((shape) => declarationOf(shape, source)).join('\n\n'), 'ts'),
   ])
+}
+
+function errorLines(errors: readonly string[]): string[] {
+  const own = [...new Set(errors)].filter((each) => !COMMON_ERRORS.includes(each))
+  return own.length > 0 ? [`- errors: ${own.map((each) => `\`${each}\``).join(', ')}`] : []
 }
 
 /** The type of an answer as the row of the endpoint spells it. */
@@ -83,11 +91,21 @@ function typeOf(endpoint: string, source: string): string {
   return type === 'Empty' ? '{}' : type!.replaceAll('readonly ', '')
 }
 
-/** Returns the declaration of an interface with its comment from the source. */
+/** Returns the declaration of an interface from the source, with each comment on one line. */
 function declarationOf(shape: string, source: string): string {
   const match = new RegExp(
     `(?:/\\*\\*(?:(?!\\*/)[^])*\\*/\\n)?(?:export )?interface ${shape} [^]*?\\n\\}`,
   ).exec(source)
   if (!match) throw new Error(`no source declares ${shape}`)
-  return match[0].replaceAll('export interface', 'interface').replaceAll('readonly ', '')
+  return match[0]
+    .replaceAll('export interface', 'interface')
+    .replaceAll('readonly ', '')
+    .replaceAll(
+      /\/\*\*\s(.*?)\s\*\//gs,
+      (_, text: string) =>
+        `// ${text
+          .replaceAll(/^\s*\* /gm, '')
+          .replaceAll(/\s+/g, ' ')
+          .trim()}`,
+    )
 }

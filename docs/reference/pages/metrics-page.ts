@@ -14,7 +14,7 @@ import { markdownTable, page } from './markdown.ts'
 /** Generates `docs/reference/metrics.md`: the metrics of `GET /metrics`. */
 export function metricsPage(): string {
   return page('Metrics', [
-    'Every front and node serves `GET /metrics` on its admin port, in the Prometheus text format. All samples have the labels `role` and `id`. In addition to the metrics below there are the standard metrics of a Node.js process (`process_*`, `nodejs_*`), whose counters start at the first scrape.',
+    'Every front and node serves `GET /metrics` on its admin port, in the Prometheus text format. All samples have the labels `role` and `id`. In addition to the metrics below there are the standard metrics of a Node.js process (`process_*`, `nodejs_*`), whose counters start at the first scrape. The `_sum` and `_count` of a histogram are the sum and the number of its times.',
     '## Fronts',
     table(FRONT_METRICS.map(([row]) => row)),
     '## Nodes',
@@ -47,6 +47,5 @@ function table(rows: readonly MetricRow[]): string {
 
 /** The buckets of a histogram come first, and say what it measures. */
 function meaningOf({ name, kind, help }: MetricRow): string {
-  if (kind !== 'histogram' || name.endsWith('_bucket')) return help
-  return name.endsWith('_sum') ? 'Sum of these times.' : 'Number of these times.'
+  return kind !== 'histogram' || name.endsWith('_bucket') ? help : ''
 }

@@ -26,7 +26,7 @@ const pinSchema = z
 const lifecycleSchema = z
   .enum(['embedded', 'start-first', 'stop-first'])
   .describe(
-    'How a deploy or a move restarts an application of `workerFromNode` (docs/guides/applications.md). `start-first`: the new copy loads while the old copy serves, and then the old copy gets SIGTERM and finishes its responses. `stop-first`: the old copy has exited before the new copy loads, requests wait meanwhile, and the application never sleeps. Signals and `process.exit` need `isolation: process`. `embedded`: the application loads after the move, gets no signal, and cannot exit. Default: `start-first` in edition 2, otherwise `embedded`.',
+    'How a deploy or a move restarts an application of `workerFromNode` (docs/guides/applications.md). `start-first`: the new copy loads while the old copy serves. `stop-first`: the old copy exits first, and requests wait meanwhile. `embedded`: the application loads after the move, gets no signal, and cannot exit. Default: `start-first` in edition 2, otherwise `embedded`.',
   )
 
 export type Lifecycle = z.output<typeof lifecycleSchema>
