@@ -1,13 +1,15 @@
 /** `npm run bench -- year`: what the events of a year cost the clients of each kind of program. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Option } from 'commander'
-import { type Random, sample, seededRandom } from '../src/base/world.ts'
+import { seededRandom } from '../src/base/world.ts'
 import { type Outcome, type RunOptions, runBenchmark } from './benchmark.ts'
-import { countOption, listOption } from './options.ts'
-import { formatCells, progress } from './report.ts'
-import type { Clients, Harms } from './year/clients.ts'
-import type { Cluster } from './year/cluster.ts'
+import { listOption, wholeNumber } from './options.ts'
+import { formatCells, machine, progress } from './report.ts'
+import type { Harms } from './year/clients.ts'
+import { deal, missingOf, resume, type Turn } from './year/deck.ts'
 import { EVENTS } from './year/events.ts'
+import { currentCommit, readFigures, setupOf, writeFigures } from './year/figures.ts'
+import { LATE_MS } from './year/meter.ts'
 import {
   awaitHealing,
   logsOption,
@@ -34,56 +36,40 @@ import {
 
 /** An event begins at a drawn moment within this time. */
 const PAUSE_MS_MAX = 3_000
-/** A front tries a failback that it has put off at least every five minutes. */
-const FAILBACK_SECONDS_MAX = 330
 
 interface Options extends RunOptions {
   readonly events?: readonly EventName[]
   readonly programs?: readonly ProgramName[]
   readonly cases?: string
-  readonly seed: number
+  readonly seed?: number
+  readonly minutes?: number
   readonly logs?: string
 }
 
-type Turn = Pick<Play, 'round' | 'event' | 'drawn'>
-
-/** Each round has all events, in an order of its own. */
-function drawTurns(options: Options, random: Random): Turn[] {
-  const { events = EVENT_NAMES, cases: wanted, rounds } = options
-  const decks = events.map((event) => {
-    const { cases, shuffle, draws = 1 } = EVENTS[event]
-    const names = Object.keys(cases)
-    const all = shuffle?.(random) ?? sample(random, names, names.length)
-    const deck = all.filter((name) => (wanted ?? '').split(',').some((text) => name.includes(text)))
-    return { event, count: wanted === undefined ? draws : deck.length, deck }
-  })
-  return Array.from({ length: rounds }, (_, round) => {
-    const turns = decks.flatMap(({ event, count, deck }) =>
-      Array.from({ length: count }, (_, i) => {
-        return { round: round + 1, event, drawn: deck[(round * count + i) % deck.length]! }
-      }),
-    )
-    return sample(random, turns, turns.length)
-  }).flat()
-}
-
-/** No failback happens during long answers, so later events would hit a front with all clients or with none. */
-async function shareAddresses(cluster: Cluster, clients: Clients): Promise<void> {
-  if (await cluster.areAddressesShared()) return
-  const awaitFailback = async (): Promise<void> => {
-    for (let seconds = 0; !(await cluster.areAddressesShared()); seconds++) {
-      if (seconds === FAILBACK_SECONDS_MAX) throw new Error('one front keeps both virtual IPs')
-      await sleep(1_000)
-    }
+/** Waits until the cluster is as it was, without a person's help, and the clients are unharmed. */
+async function awaitRecovery({ cluster, clients }: Stage): Promise<void> {
+  await cluster.awaitWhole()
+  const returned = await cluster.awaitReturn()
+  await cluster.awaitFailback()
+  cluster.note('WHOLE')
+  // An answer that the end of the old connections has silenced needs this time to be late.
+  const finished = cluster.awaitOldConnections().then(() => sleep(2 * LATE_MS))
+  const [lasting] = await Promise.all([awaitHealing(clients), finished])
+  // Further events would be blamed for that harm.
+  if (lasting || (clients.areWaiting && (await awaitHealing(clients)))) {
+    throw new Error('the harm outlasts the event')
   }
-  cluster.note('FAILBACK, whose harm does not count')
-  await clients.pauseLongAnswers(awaitFailback())
-  await awaitHealing(clients)
+  await clients.awaitFullLoad()
+  returned.push(...(await cluster.awaitReturn()))
+  // These members are back in service. Months pass until their next sickness, which must not count as a relapse.
+  await Promise.all(returned.map((id) => cluster.succeed('undrain', id)))
 }
 
-/** The harm includes that of the repair. */
-async function play(turn: Turn, cluster: Cluster, clients: Clients, random: Random) {
-  await shareAddresses(cluster, clients)
+/** The harm includes that of the repair, the probation and the failback. */
+async function play({ seed, ...turn }: Turn, stage: Stage): Promise<Play> {
+  const { cluster, clients } = stage
+  const random = seededRandom(seed)
+  const beganMs = performance.now()
   const harms = clients.count()
   await sleep(random.next() * PAUSE_MS_MAX)
   cluster.note(`BEGINS ${titleOf(turn)}`)
@@ -95,44 +81,78 @@ async function play(turn: Turn, cluster: Cluster, clients: Clients, random: Rand
     cluster.note('REPAIR')
     await repair()
   }
-  await cluster.awaitWhole()
-  // Further events would be blamed for that harm.
-  if (await awaitHealing(clients)) throw new Error(`the harm outlasts ${titleOf(turn)}`)
+  await awaitRecovery(stage)
   const unwatched = (1_000 * REPAIR_SECONDS) / STRETCH_MS - STRETCHES_MAX
   const harmed = Array.from(harms(), ([name, harm]) => {
     const more = unwatched * (lasting?.get(name)?.outageSeconds ?? 0)
     return [name, { ...harm, outageSeconds: harm.outageSeconds + more }] as const
   }).filter(([, { outageSeconds, closed }]) => outageSeconds > 0 || closed > 0)
-  return { ...turn, isHealed: !lasting, harm: Object.fromEntries(harmed) } satisfies Play
+  const tookSeconds = Math.round((performance.now() - beganMs) / 1_000)
+  return { ...turn, isHealed: !lasting, tookSeconds, harm: Object.fromEntries(harmed) }
 }
 
-async function playAll(turns: readonly Turn[], stage: Stage, random: Random, plays: Play[]) {
-  const { cluster, clients, faults } = stage
+/** Gives each play to `keep` as soon as it has ended. */
+async function playAll(turns: Turn[], stage: Stage, minutes: number, keep: (play: Play) => void) {
   for (const [i, turn] of turns.entries()) {
+    if (process.uptime() > 60 * minutes) break
     progress(`${i + 1} of ${turns.length}: ${titleOf(turn)}`)
-    const played = await play(turn, cluster, clients, random).catch((error: Error) => {
-      faults.push(`the run ends early: ${error.message}`)
+    const played = await play(turn, stage).catch((error: Error) => {
+      stage.faults.push(`${titleOf(turn)}: ${error.message}`)
     })
     if (!played) break
     const cells = Object.entries(played.harm).map(([name, harm]) => `${name} ${cellOf(harm)}`)
-    progress(`  ${cells.join(', ') || 'no harm'}${played.isHealed ? '' : '; it does not heal'}`)
-    plays.push(played)
+    const healing = played.isHealed ? '' : '; it does not heal'
+    progress(`  ${played.tookSeconds} s: ${cells.join(', ') || 'no harm'}${healing}`)
+    keep(played)
+  }
+}
+
+/** Exits before the file is touched. */
+function refuse(message: string): never {
+  progress(`error: ${message}`)
+  process.exit(1)
+}
+
+function prepare({ json, seed, rounds, cases, events, programs = PROGRAM_NAMES }: Options) {
+  try {
+    const { plan, ...earlier } = readFigures(json, { seed, rounds, cases, programs })
+    const turns = deal(plan)
+    return { plan, turns, commit: currentCommit(), ...resume(turns, earlier, events) }
+  } catch (error) {
+    return refuse((error as Error).message)
   }
 }
 
 let hasPlannedFailures = false
 
 async function run(options: Options): Promise<Outcome> {
-  const { programs = PROGRAM_NAMES } = options
-  const random = seededRandom(options.seed)
-  const turns = drawTurns(options, random)
-  if (turns.length === 0) {
-    return { rows: [], paragraphs: [], faults: [`no case has "${options.cases}" in its name`] }
+  const { json, rounds, minutes = Number.POSITIVE_INFINITY } = options
+  const { plan, turns, due, commit, ...earlier } = prepare(options)
+  const { programs } = plan
+  if (due.length === 0) {
+    const isDone = options.events === undefined && turns.length > 0
+    refuse(
+      isDone
+        ? `${json} lacks no play; --events measures rows again`
+        : `no case has "${plan.cases}" in its name`,
+    )
   }
-  const plays: Play[] = []
-  const { faults, logsNote } = await onStage(programs, options.logs, (stage) =>
-    playAll(turns, stage, random, plays),
-  )
+  const fresh: Play[] = []
+  const figures = (isAudited: boolean) => {
+    const origin = { commit, cpu: machine().cpu, isAudited }
+    const plays = [...earlier.plays, ...fresh.map((one) => ({ ...one, ...origin }))]
+    return { plays, setup: setupOf(plan, missingOf(turns, plays), earlier.faults) }
+  }
+  const keep = (played: Play): void => {
+    fresh.push(played)
+    const { plays, setup } = figures(false)
+    if (json) writeFigures(json, plays, { rounds, setup })
+  }
+  const { faults, isAudited, logsNote } = await onStage(programs, options.logs, (stage) => {
+    progress(`the seed is ${plan.seed}`)
+    return playAll(due, stage, minutes, keep)
+  })
+  const { plays, setup } = figures(isAudited)
   const misses = programs.filter((name) => yearSecondsOf(plays, name) > FIVE_NINES_SECONDS)
   const failures = plays.flatMap(plannedFailuresOf)
   hasPlannedFailures = failures.length > 0
@@ -141,25 +161,35 @@ async function run(options: Options): Promise<Outcome> {
     'A cell has the mean outage seconds of an event; after a semicolon, the connections that closed.',
     misses.length > 0 ? `More than ${FIVE_NINES_SECONDS} s in a year: ${misses.join(', ')}` : '',
     failures.map((failure) => `MISS: ${failure}`).join('\n'),
+    setup['missing'] ? `These plays are missing: ${setup['missing']}.` : '',
+    `--seed ${plan.seed} deals the same plays again.`,
     logsNote,
   ]
-  return { rows: plays, paragraphs, faults, setup: { seed: `${options.seed}` } }
+  return { rows: plays, paragraphs, faults, setup }
 }
 
 await runBenchmark<Options>({
   options: [
-    listOption('--events', 'the rows', EVENT_NAMES),
+    listOption(
+      '--events',
+      'only these rows, which replace those in the file of --json',
+      EVENT_NAMES,
+    ),
     listOption('--programs', 'the columns', PROGRAM_NAMES),
     new Option(
       '--cases <a,b>',
       'in place of drawn cases, all with one of these texts in their name',
     ),
-    countOption('--seed <n>', 'draws the order, the moments and the machines', 1),
+    new Option(
+      '--seed <n>',
+      'draws the cases, the order and the moments (default: a fresh one)',
+    ).argParser(wholeNumber),
+    new Option('--minutes <n>', 'begin no play after this time').argParser(wholeNumber),
     logsOption(),
   ],
-  rounds: 2,
+  rounds: 3,
   quick: { events: ['calm', 'push', 'primary-cut'], rounds: 1 },
-  help: NEEDS,
+  help: `If the file of --json exists, the run plays only what that file lacks.\n${NEEDS}`,
   run,
 })
 // Unlike a run with faults, such a run can be published, and its page lists the misses.

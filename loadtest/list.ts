@@ -24,7 +24,7 @@ export const BENCHMARKS: readonly (Program & { readonly minutes: number })[] = [
     12,
     'what clients notice when their front is drained or dies, beside HAProxy with keepalived',
   ),
-  bench('year', 45, 'the outage of ten kinds of programs by the events of a year (root)'),
+  bench('year', 110, 'the outage of eleven kinds of programs by the events of a year (root)'),
   bench('availability', 9, 'outages by cables and commands, beside HAProxy with keepalived'),
   bench('tasks', 4, 'tasks and uploads, beside two Node processes behind nginx'),
   bench('commands', 3, 'Express as a command, as upstreams, and behind nginx (root)'),

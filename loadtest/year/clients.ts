@@ -16,6 +16,7 @@ const PROGRAMS: Record<ProgramName, readonly [number, Start]> = {
   upstream: [4, (meter) => stateless('/upstream', meter)],
   site: [4, site],
   express: [4, (meter) => stateless('/api', meter)],
+  command: [4, (meter) => stateless('/command', meter)],
   'socket.io': [4, socketIo],
   workers: [4, accounts],
   orders: [2, orders],
@@ -32,7 +33,10 @@ export class Clients {
 
   /** One program after another, because all would load their code and open their workers on the same cores. */
   async start(names: readonly ProgramName[], upstream: EventEmitter, note: (text: string) => void) {
-    for (const name of names) {
+    // The long answers come first, because they need the longest to reach their full number.
+    for (const name of names.toSorted(
+      (a, b) => Number(b === 'streams') - Number(a === 'streams'),
+    )) {
       const [perSecond, start] = PROGRAMS[name]
       const meter = new Meter(perSecond, (text) => note(`${name}: ${text}`))
       const program = start(meter, upstream)
@@ -63,9 +67,9 @@ export class Clients {
       )
   }
 
-  /** See `Program.pause`. */
-  async pauseLongAnswers(during: Promise<unknown>): Promise<void> {
-    await Promise.all([during, ...this.#running.map(({ program }) => program.pause?.(during))])
+  /** An event that met fewer long answers would cut fewer. */
+  async awaitFullLoad(): Promise<void> {
+    await Promise.all(this.#running.map(async ({ program }) => program.awaitFullLoad?.()))
   }
 
   async endLoad(): Promise<void> {

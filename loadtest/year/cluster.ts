@@ -5,11 +5,14 @@
 import { execFileSync } from 'node:child_process'
 import { appendFileSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { ClusterMember } from '../../src/admin/api.ts'
 import { translateClients } from '../../test/addresses/network.ts'
 import { nodeBeside } from '../../test/addresses/rig.ts'
+import { askAdmin } from '../../test/helpers/admin.ts'
 import { cleanEnv, MAIN, type Outcome, startAries } from '../../test/helpers/aries.ts'
 import { Machines } from '../../test/helpers/machines.ts'
-import { pair } from '../../test/helpers/tls.ts'
+import { pair, tlsFile } from '../../test/helpers/tls.ts'
 import { until } from '../../test/helpers/until.ts'
 import { writeFiles } from '../../test/helpers/write-files.ts'
 import { ManagedStore, PASSWORDS, type StoreRole } from './managed-store.ts'
@@ -18,6 +21,11 @@ import { Unit } from './unit.ts'
 
 const KEY = 'the key of the cluster that has a year of trouble'
 const PATIENCE_MS = 180_000
+/** Enough for a pause that a relapse and slow tests have doubled, and the longest probation. */
+const RETURN_TIMEOUT_MS = 600_000
+/** A front tries a failback that it has put off at least every five minutes, and running work has as long. */
+const FAILBACK_TIMEOUT_MS = 330_000
+const POLL_MS = 500
 /** The longest command, `aries restart`, takes a quarter of this. */
 const COMMAND_TIMEOUT_MS = 600_000
 /** A machine has the name of the front that it has, or would have. */
@@ -145,18 +153,49 @@ export class Cluster {
     await this.machineOf('standby')
   }
 
-  /** Whether each front has a virtual IP. */
-  async areAddressesShared(): Promise<boolean> {
-    const hasAddress = async (id: string): Promise<boolean> => {
-      const listed = await this.store.run(id, 'nobody', 'ip', '-brief', 'address')
-      return ADDRESSES.some((address) => listed.includes(` ${address}/`))
-    }
-    return (await Promise.all(WITH_FRONT.map(hasAddress))).every(Boolean)
+  /** Resolves when no member is sick or on probation, with those that were. */
+  async awaitReturn(): Promise<string[]> {
+    const seen = new Set<string>()
+    await poll('a sick member does not return to service', RETURN_TIMEOUT_MS, async () => {
+      for (const asked of MACHINES.map(nodeBeside)) {
+        const url = `http://${this.hostOf(asked)}:7301/api/cluster`
+        const { body } = await askAdmin(url, { key: KEY, isEncrypted: true })
+        const sick = (body as { members: ClusterMember[] }).members.filter((one) => one.sickness)
+        for (const { id } of sick) seen.add(id)
+        if (sick.length > 0) return false
+      }
+      return true
+    })
+    return [...seen]
+  }
+
+  /** Resolves when each front has a virtual IP. */
+  async awaitFailback(): Promise<void> {
+    const hasAddress = (listed: string) => ADDRESSES.some((one) => listed.includes(` ${one}/`))
+    await poll('a front does not get a virtual IP back', FAILBACK_TIMEOUT_MS, async () =>
+      (await this.#ipAtFronts('-brief', 'address')).every(hasAddress),
+    )
+  }
+
+  /** Resolves when no front finishes connections at an address that has left it. Such a front has rules of priority 75. */
+  async awaitOldConnections(): Promise<void> {
+    await poll('a front does not finish its old connections', FAILBACK_TIMEOUT_MS, async () =>
+      (await this.#ipAtFronts('rule', 'list', 'priority', '75')).every((rules) => rules === ''),
+    )
+  }
+
+  #ipAtFronts(...args: string[]): Promise<string[]> {
+    return Promise.all(WITH_FRONT.map((id) => this.store.run(id, 'nobody', 'ip', ...args)))
   }
 
   /** Runs `aries` in the project, as on the operator's computer. */
   async aries(...args: string[]): Promise<Outcome> {
-    const command = startAries(args, { cwd: this.project.folder, env: { ARIES_CLUSTER_KEY: KEY } })
+    const env = {
+      ARIES_CLUSTER_KEY: KEY,
+      SHOP_URL: `https://${ADDRESSES[0]}`,
+      NODE_EXTRA_CA_CERTS: tlsFile('ca.pem'),
+    }
+    const command = startAries(args, { cwd: this.project.folder, env })
     const deadline = AbortSignal.timeout(COMMAND_TIMEOUT_MS)
     deadline.onabort = () => command.kill('SIGKILL')
     const outcome = await command.ended
@@ -199,8 +238,17 @@ export class Cluster {
   }
 }
 
-export function membersOn(machine: string): string[] {
+function membersOn(machine: string): string[] {
   return WITH_FRONT.includes(machine) ? [machine, nodeBeside(machine)] : [nodeBeside(machine)]
+}
+
+/** Asks less often than `until`, which would take the cores from the clients for minutes. */
+async function poll(fault: string, timeoutMs: number, holds: () => Promise<boolean>) {
+  const endMs = performance.now() + timeoutMs
+  while (!(await holds())) {
+    if (performance.now() > endMs) throw new Error(`${fault} within ${timeoutMs / 1_000} s`)
+    await sleep(POLL_MS)
+  }
 }
 
 function removeFolder(folder: string): void {

@@ -12,8 +12,9 @@ import {
   type Repair,
 } from '../../test/helpers/bad-links.ts'
 import { until } from '../../test/helpers/until.ts'
-import { type Cluster, GUEST, membersOn, WITH_FRONT } from './cluster.ts'
+import { type Cluster, GUEST, WITH_FRONT } from './cluster.ts'
 import { ROLES, type StoreRole } from './managed-store.ts'
+import type { Code } from './project.ts'
 import type { EventName } from './year.ts'
 
 const CALM_MS = 20_000
@@ -58,11 +59,22 @@ async function pushBug(cluster: Cluster): Promise<void> {
   if (!stderr.includes('is undone')) throw new Error(`no trial undoes a bug: ${stdout}${stderr}`)
 }
 
-async function pushWrongAnswers(cluster: Cluster): Promise<void> {
-  cluster.project.writeCode('wrong')
-  await cluster.succeed('push')
+/** A person rolls the release back, unless the push has undone it. */
+async function pushWrongAnswers(cluster: Cluster, kind: Code, hasCheck: boolean): Promise<void> {
+  cluster.project.writeCode(kind)
+  cluster.project.setCheck(hasCheck)
+  const { code, stdout, stderr } = await cluster.aries('push')
   cluster.project.writeCode('right')
-  await cluster.succeed('rollback')
+  cluster.project.setCheck(true)
+  if (code === 0) await cluster.succeed('rollback')
+  else if (!stderr.includes('is undone')) throw new Error(`aries push: ${stdout}${stderr}`)
+}
+
+function wrongCases({ hasCheck }: { hasCheck: boolean }): Record<string, Act> {
+  return {
+    'all keys': (cluster) => pushWrongAnswers(cluster, 'wrong', hasCheck),
+    'a tenth of the keys': (cluster) => pushWrongAnswers(cluster, 'partlyWrong', hasCheck),
+  }
 }
 
 async function pushRoutes(cluster: Cluster): Promise<void> {
@@ -134,15 +146,8 @@ const SICKNESSES: Record<string, (index: number, file: string) => Promise<Repair
 
 function sickCases(): Record<string, Act> {
   const cases = Object.entries(SICKNESSES).map(([name, begin]) => {
-    const sicken = async (cluster: Cluster, machine: string): Promise<Repair> => {
-      const repair = await begin(cluster.indexOf(machine), cluster.localFileOf(machine))
-      return async () => {
-        await repair()
-        await cluster.awaitWhole()
-        // Otherwise the next event would begin with a member that is out of service.
-        for (const id of membersOn(machine)) await cluster.succeed('undrain', id)
-      }
-    }
+    const sicken = (cluster: Cluster, machine: string): Promise<Repair> =>
+      begin(cluster.indexOf(machine), cluster.localFileOf(machine))
     return atMachines(ROLES, sicken, `${name} at the `)
   })
   return Object.assign({}, ...cases)
@@ -161,14 +166,15 @@ export const EVENTS: Record<EventName, Event> = {
   calm: { cases: { '': () => sleep(CALM_MS) } },
   push: { cases: { '': pushCode } },
   'bad-push': { cases: { '': pushBug } },
-  rollback: { cases: { '': pushWrongAnswers } },
+  rollback: { cases: wrongCases({ hasCheck: true }) },
+  unchecked: { cases: wrongCases({ hasCheck: false }) },
   routes: { cases: { '': pushRoutes } },
   upgrade: { cases: { '': (cluster) => cluster.succeed('restart') } },
   reboot: { draws: 3, cases: atMachines(ROLES, reboot) },
   join: { cases: { '': joinAndLeave } },
   backup: { cases: { '': backUp } },
   crash: {
-    draws: 3,
+    draws: 2,
     cases: {
       keeper: crash((_, cluster) => WITH_FRONT.map((id) => cluster.unitOf(id).pid!)),
       front: crash(members('front')),
@@ -179,5 +185,5 @@ export const EVENTS: Record<EventName, Event> = {
   },
   'power-cut': { cases: atMachines(['standby', 'monitor'], cutPower) },
   'primary-cut': { cases: atMachines(['primary'], cutPower) },
-  sick: { draws: 3, cases: sickCases(), shuffle: shuffleSickCases },
+  sick: { draws: 5, cases: sickCases(), shuffle: shuffleSickCases },
 }

@@ -16,8 +16,14 @@ const PACKAGES = ['express', 'socket.io', 'esbuild']
 /** These files are on each machine, beside its configuration. */
 const TLS = { certificates: [{ cert: './site.pem', key: './site.key' }] }
 
-/** What `answer` does in a release. A trial catches `throws`, and cannot see `wrong`. */
-const ANSWERS = { right: "'right'", wrong: "'wrong'", throws: "{ throw new Error('a bug') }" }
+/** What `answer` does in a release. A trial catches `throws`, and cannot see wrong answers. */
+const ANSWERS = {
+  right: "'right'",
+  wrong: "'wrong'",
+  partlyWrong: "(String(key).endsWith('7') ? 'wrong' : 'right')",
+  throws: "{ throw new Error('a bug') }",
+}
+export type Code = keyof typeof ANSWERS
 
 const GUIDE = blocksOf('docs/guides/production.md')
 
@@ -32,6 +38,7 @@ export class Project {
   #release = 0
   #routes = 0
   #epoch = 0
+  #hasCheck = true
 
   /** `store` has no password, which a push would refuse. */
   constructor(folder: string, store: string) {
@@ -64,8 +71,8 @@ export class Project {
   }
 
   /** Gives the last change a fault, or takes the fault away. */
-  writeCode(kind: keyof typeof ANSWERS): void {
-    const code = `// Release ${this.#release}\nexport const answer = () => ${ANSWERS[kind]}\n`
+  writeCode(kind: Code): void {
+    const code = `// Release ${this.#release}\nexport const answer = (key) => ${ANSWERS[kind]}\n`
     const script = `assets/index-${createHash('sha256').update(code).digest('hex').slice(0, 8)}.js`
     rmSync(join(this.folder, 'dist'), { recursive: true, force: true })
     writeFiles(this.folder, {
@@ -77,15 +84,27 @@ export class Project {
 
   /** Renames one route, and changes a header of a busy route. */
   changeRoutes(): void {
-    const version = `${++this.#routes}`
+    this.#routes++
+    this.#writeConfig()
+  }
+
+  /** Says whether the next pushes have a `push.check`. */
+  setCheck(hasCheck: boolean): void {
+    this.#hasCheck = hasCheck
+    this.#writeConfig()
+  }
+
+  #writeConfig(): void {
+    const version = `${this.#routes}`
     const chat = { worker: '../chat.js', key: 'all' }
     const config = {
       ...(parse(ofGuide('config/aries.yaml')) as object),
       store: this.#store,
       cloudflare: '..',
       // Each machine would otherwise take all cores of the computer for its own.
-      front: { moveTls: true, shards: 1 },
+      front: { moveTls: true, passOn: true, shards: 1 },
       pool: { threads: 1 },
+      ...(this.#hasCheck && { push: { check: 'node smoke.js' } }),
       listeners: [
         { http: `0.0.0.0:${PORTS.https}`, tls: TLS },
         { tcp: `0.0.0.0:${PORTS.tcp}`, tls: TLS, worker: '../lines.js', key: 'all' },
@@ -95,6 +114,7 @@ export class Project {
         { path: '/upstream', upstreams: [UPSTREAM], responseHeaders: { set: { Offer: version } } },
         { path: '/site/*', files: '../dist', fallback: 'index.html' },
         { path: '/api', task: '../api.js' },
+        { path: '/command', command: 'node server.js' },
         { path: '/tokens', task: '../tokens.js' },
         { path: '/socket.io/*', ...chat },
         ...['account', 'order', 'room'].map((name) => {

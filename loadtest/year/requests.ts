@@ -2,6 +2,7 @@
 import { EventEmitter, once } from 'node:events'
 import { readFileSync } from 'node:fs'
 import { createServer } from 'node:http'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { createSecureContext } from 'node:tls'
 import { Agent, request } from 'undici'
 import { SWITCH_ADDRESS } from '../../test/helpers/machines.ts'
@@ -21,8 +22,8 @@ export interface Program {
   work(n: number): Promise<void>
   /** Resolves with the acknowledged writes that are lost, and the writes that are doubled. */
   audit?(): Promise<string[]>
-  /** Ends its long answers until `during` has resolved. They count as failed. */
-  pause?(during: Promise<unknown>): Promise<void>
+  /** Resolves when it has long answers of all ages again, after its start or a failure. */
+  awaitFullLoad?(): Promise<void>
   stop(): unknown
 }
 
@@ -78,21 +79,24 @@ export async function startUpstream() {
 /** Every second request is a POST. */
 export function stateless(path: string, meter: Meter): Program {
   const http = new Http()
-  const ask = (n: number) => http.text(path, n % 2 === 0 ? `${n} ${paddingOf(n)}` : undefined)
+  const ask = (n: number) =>
+    http.text(`${path}?key=${n}`, n % 2 === 0 ? `${n} ${paddingOf(n)}` : undefined)
   return {
     work: (n) => meter.measure([0], async () => expectRight(await ask(n))),
     stop: http.stop,
   }
 }
 
-/** A visit loads the page and its script, over HTTP/2. */
+/** A visit loads the page and its script over HTTP/2, and runs the script. */
 export function site(meter: Meter): Program {
   const http = new Http(true)
-  const visit = async (): Promise<void> => {
+  const visit = async (n: number): Promise<void> => {
     const [, script] = /src="(.*?)"/.exec(await http.text('/site/'))!
-    expectRight(/=> '(\w+)'/.exec(await http.text(script!))?.[1] ?? 'a script that throws')
+    const url = `data:text/javascript,${encodeURIComponent(await http.text(script!))}`
+    const { answer } = (await import(url)) as { answer: (key: number) => string }
+    expectRight(answer(n))
   }
-  return { work: () => meter.measure([0], visit), stop: http.stop }
+  return { work: (n) => meter.measure([0], () => visit(n)), stop: http.stop }
 }
 
 /** Remembers each write, so that the audit can look for it. A GET of a path lists how often each of its writes was applied. */
@@ -157,12 +161,11 @@ export function reminders(meter: Meter, upstream: EventEmitter): Program {
 
 /** Each answer has a token for each second. */
 export function streams(meter: Meter): Program {
-  let http = new Http()
-  let isPaused = false
+  const http = new Http()
   const dueMs = Array.from({ length: TOKENS }, (_, token) => token * 1_000)
-  const read = async (ageMs: number, arrived: () => void): Promise<void> => {
+  const read = async (n: number, arrived: () => void): Promise<void> => {
     let [count, rest] = [0, '']
-    const path = `/tokens?count=${TOKENS}&beganMs=${Date.now() - ageMs}`
+    const path = `/tokens?key=${n}&count=${TOKENS}&beganMs=${Date.now()}`
     for await (const part of await http.open(path, '')) {
       const events = `${rest}${part}`.split('\n\n')
       rest = events.pop()!
@@ -174,17 +177,15 @@ export function streams(meter: Meter): Program {
     }
     if (count < TOKENS) throw new Error(`the answer ends after ${count} tokens`)
   }
-  const begin = async (ageMs: number): Promise<void> => {
-    const leftMs = dueMs.map((ms) => Math.max(0, ms - ageMs))
-    if (!isPaused) await meter.measure(leftMs, (arrived) => read(ageMs, arrived))
+  let emptiedMs = performance.now()
+  const readOrNote = (n: number, arrived: () => void): Promise<void> =>
+    read(n, arrived).catch((error: unknown) => {
+      emptiedMs = performance.now()
+      throw error
+    })
+  return {
+    work: (n) => meter.measure(dueMs, (arrived) => readOrNote(n, arrived)),
+    awaitFullLoad: () => sleep(Math.max(0, emptiedMs + TOKENS * 1_000 - performance.now())),
+    stop: http.stop,
   }
-  const pause = async (during: Promise<unknown>): Promise<void> => {
-    isPaused = true
-    await Promise.all([http.stop(), during])
-    http = new Http()
-    isPaused = false
-    // The next event meets answers of all ages, without a wait of 40 s.
-    for (const ageMs of dueMs) void begin(ageMs)
-  }
-  return { work: () => begin(0), pause, stop: () => http.stop() }
 }

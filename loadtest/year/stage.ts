@@ -43,7 +43,7 @@ export async function awaitHealing(clients: Clients): Promise<Harms | undefined>
   }
 }
 
-/** Resolves with the faults, and with a sentence on the logs if they are kept. */
+/** Resolves with the faults, whether it has looked for each write, and with a sentence on the logs if they are kept. */
 export async function onStage(
   programs: readonly ProgramName[],
   logs: string | undefined,
@@ -57,10 +57,20 @@ export async function onStage(
   const folder = resolve(logs ?? mkdtempSync(join(tmpdir(), 'aries-year-')))
   mkdirSync(folder, { recursive: true })
   const faults: string[] = []
-  await perform(programs, folder, faults, act).catch((error: Error) => faults.push(error.message))
+  let isAudited = false
+  try {
+    await perform(programs, folder, faults, act)
+    isAudited = true
+  } catch (error) {
+    faults.push((error as Error).message)
+  }
   const keepsLogs = logs !== undefined || faults.length > 0
   if (!keepsLogs) rmSync(folder, { recursive: true })
-  return { faults, logsNote: keepsLogs ? `The logs are in ${folder}; begin with year.log.` : '' }
+  return {
+    faults,
+    isAudited,
+    logsNote: keepsLogs ? `The logs are in ${folder}; begin with year.log.` : '',
+  }
 }
 
 async function perform(
@@ -84,6 +94,7 @@ async function perform(
   const clients = stack.adopt(new Clients(), (each) => each.stop())
   await clients.start(programs, upstream.events, (text) => cluster.note(text))
   await awaitHealing(clients)
+  await clients.awaitFullLoad()
   await act({ cluster, clients, faults })
   progress('looking for each write')
   await clients.endLoad()

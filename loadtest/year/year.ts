@@ -7,6 +7,7 @@ export const WEIGHTS = {
   push: 100,
   'bad-push': 5,
   rollback: 1,
+  unchecked: 0,
   routes: 50,
   upgrade: 12,
   reboot: 36,
@@ -24,6 +25,7 @@ export const PROGRAM_NAMES = [
   'upstream',
   'site',
   'express',
+  'command',
   'socket.io',
   'workers',
   'orders',
@@ -55,6 +57,12 @@ export interface Play {
   /** What was drawn, such as the machine. */
   readonly drawn: string
   readonly isHealed: boolean
+  /** What it was measured on. Figures up to the first builds of 0.9.0 lack this and the next three. */
+  readonly commit?: string
+  readonly cpu?: string
+  /** Whether its run has looked for each write at the end, which a killed run has not. */
+  readonly isAudited?: boolean
+  readonly tookSeconds?: number
   /** Lacks the programs that were not harmed. */
   readonly harm: Partial<Record<ProgramName, Harm>>
 }
@@ -75,10 +83,20 @@ export function yearSecondsOf(plays: readonly Play[], program: ProgramName): num
   return EVENT_NAMES.reduce((sum, event) => sum + secondsOf(event), 0)
 }
 
-/** The year that each round alone would give. */
+/** The year that each round alone would give. A round that lacks a row would look too good, so it is left out. */
 function yearsOfRounds(plays: readonly Play[], program: ProgramName): number[] {
-  const rounds = Map.groupBy(plays, ({ round }) => round).values()
-  return Array.from(rounds, (own) => yearSecondsOf(own, program))
+  const rounds = [...Map.groupBy(plays, ({ round }) => round).values()]
+  const lacking = unplayedOf(plays).length
+  return rounds
+    .filter((own) => unplayedOf(own).length === lacking)
+    .map((own) => yearSecondsOf(own, program))
+}
+
+/** The events that count in a year, and have no play. */
+export function unplayedOf(plays: readonly Play[]): EventName[] {
+  return EVENT_NAMES.filter(
+    (event) => WEIGHTS[event] > 0 && !plays.some((play) => play.event === event),
+  )
 }
 
 /** `1.5; 3` for 1.5 outage seconds and three closed connections. */
@@ -100,10 +118,11 @@ export function tableOf(
     ],
   )
   const years = programs.map((program) => {
-    const spread = spreadOf(yearsOfRounds(plays, program))
+    const ofRounds = yearsOfRounds(plays, program)
+    const spread = ofRounds.length > 1 ? spreadOf(ofRounds) : undefined
     return withSpread(yearSecondsOf(plays, program), spread, (seconds) => seconds.toFixed(0))
   })
-  const title = rows.length === EVENT_NAMES.length ? 'the year, s' : 'these rows in a year, s'
+  const title = unplayedOf(plays).length === 0 ? 'the year, s' : 'these rows in a year, s'
   const sum = rows.length > 0 ? [[title, '', ...years]] : []
   return [['event', 'a year', ...programs], ...rows, ...sum]
 }
@@ -127,10 +146,7 @@ const MAY_FAIL: Partial<Record<EventName, readonly string[]>> = {
 export function plannedFailuresOf(play: Play): string[] {
   const excused = MAY_FAIL[play.event]
   if (excused === undefined) return []
-  // The move of a virtual IP cuts long answers. The machine of the monitor has no front.
-  const movesAddress = play.event === 'reboot' && play.drawn !== 'monitor'
   return Object.entries(play.harm)
     .filter(([name, { failed }]) => failed > 0 && !excused.includes(name))
-    .filter(([name]) => !(movesAddress && name === 'streams'))
     .map(([name, { failed }]) => `${titleOf(play)}: ${failed} failed in \`${name}\``)
 }

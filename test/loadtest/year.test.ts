@@ -1,7 +1,19 @@
+import { readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
 import t from 'tap'
+import { originOfYear, wholeYear } from '../../docs/results/pages/year.ts'
 import { talking } from '../../loadtest/year/connections.ts'
+import { deal, missingOf, resume, type Turn } from '../../loadtest/year/deck.ts'
+import { readFigures, setupOf, writeFigures } from '../../loadtest/year/figures.ts'
 import { Meter } from '../../loadtest/year/meter.ts'
-import { type Play, plannedFailuresOf, tableOf } from '../../loadtest/year/year.ts'
+import {
+  type Play,
+  PROGRAM_NAMES,
+  plannedFailuresOf,
+  tableOf,
+  titleOf,
+  unplayedOf,
+} from '../../loadtest/year/year.ts'
 import { until } from '../helpers/until.ts'
 
 const harm = (outageSeconds: number, failed = 0, closed = 0) => ({ outageSeconds, failed, closed })
@@ -24,6 +36,91 @@ t.test('the year weights the mean of each event, and shows the spread of the rou
   ])
 })
 
+t.test('a round that lacks a row gives no year of its own', async (t) => {
+  const plays = [
+    play(1, 'push', { rooms: harm(1) }),
+    play(1, 'crash', { rooms: harm(1) }),
+    play(2, 'crash', { rooms: harm(3) }),
+  ]
+  t.equal(tableOf(plays, ['rooms']).at(-1)![2], '124')
+})
+
+const PLAN = { seed: 7, rounds: 3, programs: PROGRAM_NAMES }
+const TURNS = deal(PLAN)
+const played = ({ round, event, drawn }: Turn): Play => play(round, event, {}, drawn)
+
+t.test('three rounds deal each sickness once, and each other case at least once', async (t) => {
+  for (let seed = 1; seed <= 20; seed++) {
+    const turns = deal({ seed, rounds: 3 })
+    const casesOf = (wanted: string) => turns.filter(({ event }) => event === wanted).map(titleOf)
+    const counts = ['sick', 'crash', 'rollback', 'unchecked'].map(
+      (event) => new Set(casesOf(event)).size,
+    )
+    t.strictSame([casesOf('sick').length, ...counts], [15, 15, 5, 2, 2])
+  }
+  t.strictSame(deal(PLAN), TURNS, 'the seed repeats the deal')
+  t.notSame(deal({ ...PLAN, seed: 8 }).map(titleOf), TURNS.map(titleOf))
+})
+
+t.test('the first plays give a year, and no case is repeated before all have come', async (t) => {
+  t.strictSame(unplayedOf(TURNS.slice(0, 12).map(played)), [])
+  const cases = new Set(TURNS.map(titleOf))
+  t.strictSame(new Set(TURNS.slice(0, cases.size).map(titleOf)), cases)
+})
+
+t.test('a run goes on with what is missing, and last with a play that has failed', async (t) => {
+  const plays = TURNS.slice(0, 20).map(played)
+  t.strictSame(resume(TURNS, { plays, faults: [] }), { plays, faults: [], due: TURNS.slice(20) })
+  const faults = [`${titleOf(TURNS[20]!)}: the harm outlasts the event`]
+  const resumed = resume(TURNS, { plays, faults })
+  t.strictSame([titleOf(resumed.due.at(-1)!), resumed.faults], [titleOf(TURNS[20]!), faults])
+})
+
+t.test('rows that are measured again lose their plays and their faults', async (t) => {
+  const faults = ['push: it fails', 'write 1 to /order/1 is lost']
+  t.strictSame(resume(TURNS, { plays: TURNS.map(played), faults }, ['push']), {
+    plays: TURNS.filter(({ event }) => event !== 'push').map(played),
+    faults: faults.slice(1),
+    due: TURNS.filter(({ event }) => event === 'push'),
+  })
+})
+
+t.test('the file keeps the seed, the plays and the faults, and refuses another plan', async (t) => {
+  const file = join(t.testdir(), 'year.json')
+  const wanted = { rounds: 3, programs: PROGRAM_NAMES }
+  const seeds = Array.from({ length: 5 }, () => readFigures(file, wanted).plan.seed)
+  t.ok(new Set(seeds).size > 1, 'a new file gets a fresh seed')
+  const plays = TURNS.slice(0, 2).map(played)
+  const setup = setupOf(PLAN, [], ['first'])
+  writeFigures(file, plays, { rounds: 3, setup, faults: ['second\nits output'] })
+  t.strictSame(readFigures(file, wanted), { plan: PLAN, plays, faults: ['first', 'second'] })
+  t.throws(() => readFigures(file, { ...wanted, seed: 8 }), /only with --seed 7/)
+  t.throws(() => readFigures(file, { ...wanted, rounds: 1 }), /only with --rounds 3/)
+  t.throws(() => readFigures(file, { ...wanted, cases: 'host' }), /only without --cases/)
+  writeFigures(file, plays, { rounds: 3, setup: { seed: '1' } })
+  t.throws(() => readFigures(file, wanted), /older model/)
+})
+
+t.test('the page names the commits and what is missing, and needs each row', async (t) => {
+  const folder = t.testdir()
+  const publish = (turns: Turn[]): string => {
+    const file = join(folder, 'year.json')
+    const plays = turns.map((turn, i) => {
+      return { ...played(turn), commit: i < 2 ? 'aaa' : 'bbb', cpu: 'Z80', isAudited: i > 0 }
+    })
+    const setup = setupOf(PLAN, missingOf(TURNS, plays), ['push: it fails'])
+    writeFigures(file, plays, { rounds: 3, setup })
+    const command = 'npm run bench -- year --events push'
+    writeFileSync(file, JSON.stringify({ ...JSON.parse(readFileSync(file, 'utf8')), command }))
+    return originOfYear(wholeYear(folder))
+  }
+  const origin = publish(TURNS.filter(({ event }) => event !== 'calm'))
+  t.match(origin, /--seed 7 .* 2 at commit `aaa` on Z80; \d+ at commit `bbb` on Z80/)
+  t.match(origin, /missing: 3 of `calm`.* followed 1 of the plays.* push: it fails/)
+  t.notMatch(publish(TURNS), /missing/)
+  t.throws(() => publish(TURNS.filter(({ event }) => event !== 'sick')), /lacks rows/)
+})
+
 t.test('a case that was drawn twice counts once', async (t) => {
   const plays = [
     play(1, 'crash', {}, 'host'),
@@ -39,7 +136,7 @@ t.test('a planned event may fail only the published exceptions', async (t) => {
     plannedFailuresOf(play(1, event, all, drawn)).length
   t.strictSame(
     [counts('backup'), counts('reboot', 'monitor'), counts('reboot', 'primary'), counts('crash')],
-    [2, 1, 0, 0],
+    [2, 1, 1, 0],
   )
 })
 

@@ -2,10 +2,10 @@
 import type { PlannedRow } from '../../../loadtest/bench-handover.ts'
 import type { BesideRow } from '../../../loadtest/overload/beside-haproxy.ts'
 import type { SiteRow } from '../../../loadtest/site/rows.ts'
-import { PROGRAM_NAMES, type ProgramName, yearSecondsOf } from '../../../loadtest/year/year.ts'
+import { type ProgramName, yearSecondsOf } from '../../../loadtest/year/year.ts'
 import { markdownTable } from '../../reference/pages/markdown.ts'
 import { Results, rangeOf, whole } from './published.ts'
-import { wholeYear } from './year.ts'
+import { programsOf, wholeYear } from './year.ts'
 
 type Cells = [ours: string, theirs: string]
 
@@ -15,9 +15,10 @@ export function promisesTable(folder: string): string {
   const find = <Row>(name: string, what: string, isIt: (row: Row) => boolean) =>
     new Results<Row>(folder, name).newest(what, isIt)
 
-  const { rows: plays } = wholeYear(folder)
+  const report = wholeYear(folder)
+  const kinds = programsOf(report).filter((name) => name !== 'streams')
   const year = (programs: ProgramName[]): string => {
-    const seconds = programs.map((program) => yearSecondsOf(plays, program))
+    const seconds = programs.map((program) => yearSecondsOf(report.rows, program))
     return `${rangeOf(seconds, 0)} s`
   }
   const missed = (contender: string): string => {
@@ -50,8 +51,8 @@ export function promisesTable(folder: string): string {
     ['', 'Aries', 'best rival'],
     [
       [
-        `${link('A year of trouble', 'availability.md#a-year')}, as a model: outage of each of nine kinds of programs`,
-        year(PROGRAM_NAMES.filter((name) => name !== 'streams')),
+        `${link('A year of trouble', 'availability.md#a-year')}, as a model: outage of each of ${kinds.includes('command') ? 'ten' : 'nine'} kinds of programs`,
+        year(kinds),
         '–',
       ],
       ['The same for answers that stream for 40 s', year(['streams']), '–'],

@@ -5,22 +5,48 @@ import {
   cellOf,
   type Play,
   PROGRAM_NAMES,
+  type ProgramName,
   plannedFailuresOf,
   tableOf,
   titleOf,
+  unplayedOf,
 } from '../../../loadtest/year/year.ts'
 import { figuresTable } from '../../reference/pages/markdown.ts'
 import { originsOf, type Published, Results } from './published.ts'
 
-/** The newest run that has all rows and columns. */
+/** The year of 0.8.0 does not list its programs, and had no `command`. */
+export function programsOf({ setup }: Published<Play>): ProgramName[] {
+  const listed = setup?.['programs']?.split(',') as ProgramName[] | undefined
+  return listed ?? PROGRAM_NAMES.filter((name) => name !== 'command')
+}
+
+/** `year.json`, which needs all columns, and a play of each row that counts. */
 export function wholeYear(folder: string): Published<Play> {
-  const report = new Results<Play>(folder, 'year').reports.findLast(
-    ({ command }) => !/--(events|programs|cases|quick)/.test(command),
-  )
-  if (report) return report
+  const report = new Results<Play>(folder, 'year').reports.find(({ file }) => file === 'year.json')
+  const { programs = PROGRAM_NAMES.join(), cases } = report?.setup ?? {}
+  const hasAll = programs === PROGRAM_NAMES.join() && cases === undefined
+  if (report && hasAll && unplayedOf(report.rows).length === 0) return report
   throw new Error(
-    'docs/figures/year*.json lack a whole run. Run: npm run bench -- year --json docs/figures/year.json',
+    'docs/figures/year.json lacks rows or columns. Run: npm run bench -- year --json docs/figures/year.json',
   )
+}
+
+/** Several runs may have filled the file, so its last command says too little. */
+export function originOfYear(report: Published<Play>): string {
+  const { rows, rounds, setup = {} } = report
+  if (setup['programs'] === undefined) return originsOf([report])
+  const { seed, missing, earlierFaults } = setup
+  const origins = Map.groupBy(rows, ({ commit, cpu }) => `at commit \`${commit}\` on ${cpu}`)
+  const unaudited = rows.filter(({ isAudited }) => !isAudited).length
+  const sentences = [
+    `Plays: ${Array.from(origins, ([origin, { length }]) => `${length} ${origin}`).join('; ')}.`,
+    missing && `**These plays are missing: ${missing}.**`,
+    unaudited > 0 && `No search for lost writes has followed ${unaudited} of the plays.`,
+    earlierFaults && `**Earlier runs had faults:** ${earlierFaults.replaceAll('\n', '; ')}.`,
+    report.note,
+  ]
+  const command = `npm run bench -- year --seed ${seed} --rounds ${rounds}`
+  return originsOf([{ ...report, command, note: sentences.filter(Boolean).join(' ') }])
 }
 
 /** A row for each case, from the newest of the files `year-store-….json` that has it, with the mean, the lowest and the highest of its tries. */
@@ -43,18 +69,19 @@ function storePart(folder: string): string[] {
 
 export function yearParts(folder: string): Record<string, string[]> {
   const report = wholeYear(folder)
+  const programs = programsOf(report)
   const drawn = report.rows
     .filter((play) => play.drawn !== '')
     .toSorted((a, b) => titleOf(a).localeCompare(titleOf(b)))
     .map(({ isHealed, harm, ...play }) => [
       `${titleOf(play)}${isHealed ? '' : ' (**does not heal**)'}`,
-      ...PROGRAM_NAMES.map((name) => (harm[name] ? cellOf(harm[name]) : '0')),
+      ...programs.map((name) => (harm[name] ? cellOf(harm[name]) : '0')),
     ])
   const failures = report.rows.flatMap(plannedFailuresOf).map((failure) => `- ${failure}`)
   return {
     planned: [failures.join('\n') || 'None.'],
-    year: [figuresTable(tableOf(report.rows)), originsOf([report])],
+    year: [figuresTable(tableOf(report.rows, programs)), originOfYear(report)],
     store: storePart(folder),
-    drawn: [figuresTable([['event', ...PROGRAM_NAMES], ...drawn])],
+    drawn: [figuresTable([['event', ...programs], ...drawn])],
   }
 }

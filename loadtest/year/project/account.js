@@ -7,6 +7,6 @@ export default class Account extends Worker {
     if (request.method === 'GET') return Response.json([...this.state.entries()])
     const [write] = (await request.text()).split(' ')
     this.state.set(write, (this.state.get(write) ?? 0) + 1)
-    return new Response(answer())
+    return new Response(answer(write))
   }
 }

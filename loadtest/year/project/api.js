@@ -1,8 +1,4 @@
 import { fromNode } from 'aries'
-import express from 'express'
-import { answer } from './answer.js'
+import { app } from './app.js'
 
-const app = express()
-app.use(express.text())
-app.all('/api', (_request, response) => void response.send(answer()))
 export default fromNode(app)

@@ -4,5 +4,7 @@ import { answer } from './answer.js'
 
 export const server = createServer()
 const io = new Server(server)
-io.on('connection', (socket) => socket.on('say', (_text, acknowledge) => acknowledge(answer())))
+io.on('connection', (socket) =>
+  socket.on('say', (text, acknowledge) => acknowledge(answer(text.split(' ')[0]))),
+)
 process.on('SIGTERM', () => io.close(() => process.exit(0)))

@@ -8,6 +8,7 @@ export default class Lines extends Worker {
   }
 
   tcpData(socket, bytes) {
-    socket.write(Buffer.from(bytes).toString().replaceAll('\n', ` ${answer()}\n`))
+    const answered = (line, key) => `${line} ${answer(key)}`
+    socket.write(`${Buffer.from(bytes)}`.replaceAll(/^(\w*).*(?=\n)/gm, answered))
   }
 }

@@ -1,2 +1,2 @@
-/** Each push replaces this file. A bad release throws here, or returns `wrong`. */
-export const answer = () => 'right'
+/** Each push replaces this file. A bad release throws here, or returns `wrong` for all keys or for some. */
+export const answer = (_key) => 'right'

@@ -16,7 +16,7 @@ export class Reminders extends DurableObject {
       return Response.json([...counts.raw()])
     }
     const [id] = (await request.text()).split(' ')
-    const response = new Response(answer())
+    const response = new Response(answer(id))
     for (const table of ['writes', 'due']) storage.sql.exec(`INSERT INTO ${table} VALUES (?)`, id)
     await storage.setAlarm(Date.now() + this.env.ALARM_MS)
     return response

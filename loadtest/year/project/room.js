@@ -9,6 +9,7 @@ export default class Room extends Worker {
   }
 
   webSocketMessage(_from, message) {
-    for (const socket of this.webSockets) socket.send(`${message} ${answer()}`)
+    const [key] = message.split(' ')
+    for (const socket of this.webSockets) socket.send(`${message} ${answer(key)}`)
   }
 }

@@ -5,7 +5,7 @@ import { answer } from './answer.js'
 export default function tokens(request) {
   const query = new URL(request.url).searchParams
   const [count, beganMs] = ['count', 'beganMs'].map((name) => Number(query.get(name)))
-  const token = Buffer.from(`data: ${answer()}\n\n`)
+  const token = Buffer.from(`data: ${answer(query.get('key'))}\n\n`)
   async function* parts() {
     for (let n = 0; n < count; n++) {
       await sleep(Math.max(0, beganMs + n * 1_000 - Date.now()))
