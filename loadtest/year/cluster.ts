@@ -242,10 +242,10 @@ function membersOn(machine: string): string[] {
   return WITH_FRONT.includes(machine) ? [machine, nodeBeside(machine)] : [nodeBeside(machine)]
 }
 
-/** Asks less often than `until`, which would take the cores from the clients for minutes. */
+/** As `until`, but it asks less often, because that would take the cores from the clients for minutes. */
 async function poll(fault: string, timeoutMs: number, holds: () => Promise<boolean>) {
   const endMs = performance.now() + timeoutMs
-  while (!(await holds())) {
+  while (!(await holds().catch(() => false))) {
     if (performance.now() > endMs) throw new Error(`${fault} within ${timeoutMs / 1_000} s`)
     await sleep(POLL_MS)
   }
