@@ -7,7 +7,7 @@ import { type Station, tableCommands } from './passing-table.ts'
 import { type Interface, interfaceFor, interfaceNamed } from './system/interfaces.ts'
 import { addLocalRoute, removeLocalRoute } from './system/local-route.ts'
 import { Nft } from './system/nft.ts'
-import { probeDelivery, probePassing } from './system/passing-probe.ts'
+import { probePassing, probeServing } from './system/passing-probe.ts'
 
 export interface Place extends Station {
   /** All addresses of its machine. A client with one of them cannot be served by another machine. */
@@ -74,10 +74,10 @@ export class Passage {
   }
 
   /** Resolves with the probe that has failed. */
-  async probe(): Promise<'passing' | 'delivery' | undefined> {
+  async probe(): Promise<'passing' | 'serving' | undefined> {
     const path = { address: this.#address, at: this.#interface, mac: this.peer.mac }
     if (!(await probePassing(path))) return 'passing'
-    return (await probeDelivery(path, this.#place.ip)) ? undefined : 'delivery'
+    return (await probeServing(path, this.#place.ip, this.peer.ports)) ? undefined : 'serving'
   }
 
   /** `heldBack`: see `TableInit`. */

@@ -77,7 +77,7 @@ export class Passages {
       }
       const failed = await prepare().catch(at(self))
       if (failed === undefined) return open
-      throw new Error(failed === 'passing' ? NOT_PASSED : `at ${peer}, ${NOT_DELIVERED}`)
+      throw new Error(failed === 'passing' ? NOT_PASSED : `at ${peer}, ${NOT_SERVED}`)
     } catch (thrown) {
       await this.close(address)
       throw thrown
@@ -190,7 +190,7 @@ export class Passages {
 const CLOSED = 'the receiving front has stopped passing packets on'
 const NOT_PASSED =
   'a packet with the source address of a client does not get from one front to the other and back; check whether the network verifies source addresses, and that the output chains of both firewalls accept `ct state untracked`'
-const NOT_DELIVERED =
-  'a rule of the firewall or of policy routing drops packets to addresses that the machine does not have; exempt the virtual IP from that rule on all fronts'
+const NOT_SERVED =
+  'the listeners do not answer at the virtual IP while the machine does not have it; check that the firewall opens their ports to the other fronts, and that no rule drops packets to or from an address that is not local'
 const TRANSLATED =
   'a DNAT rule changes the destination of clients; listen at the port that the clients connect to'

@@ -51,8 +51,8 @@ export function tableCommands(init: TableInit): string[] {
     ],
     arrive: [
       `${arrives} ${ip} saddr ${probeSource} ${isFromPeer} ${hops} <= ${PROBE_HOPS} goto pass`,
-      // A probe of delivery has come back. The kernel would log its source as a martian.
-      `${arrives} ${isFromPeer} tcp sport ${PROBE_PORT} ${hops} < ${PROBE_HOPS} drop`,
+      // The answer to a probe. The kernel would log its source as a martian.
+      `iif ${interfaceIndex} ${ip} saddr ${address} ${isFromPeer} tcp dport ${PROBE_PORT} drop`,
       ...heldBack.flatMap((client) =>
         toListeners.map((kind) => `${arrives} ${ip} saddr ${client} ${kind} ${isNew} drop`),
       ),
@@ -60,14 +60,12 @@ export function tableCommands(init: TableInit): string[] {
         (kind) => `${arrives} ${kind} goto sort`,
       ),
     ],
-    deliver: [`${arrives} ${ip} saddr ${peer.ip} tcp sport ${PROBE_PORT} goto pass`],
   }
   return [
     `add table ${table} { flags owner; }`,
     `add chain ${table} pass`,
     `add chain ${table} sort`,
     `add chain ${table} arrive { type filter hook prerouting priority ${PRIORITY}; }`,
-    `add chain ${table} deliver { type filter hook input priority ${PRIORITY}; }`,
     `flush table ${table}`,
     ...Object.entries(chains).flatMap(([chain, rules]) =>
       rules.map((rule) => `add rule ${table} ${chain} ${rule}`),

@@ -8,6 +8,7 @@ import type {
   ForcedFrontDrainReport,
   FrontDrainReport,
 } from '../../admin/address-info.ts'
+import { count } from '../../admin/text.ts'
 import type { Address } from '../../base/address.ts'
 import { Backoff } from '../../base/backoff.ts'
 import { entryUrl } from '../../base/child-process.ts'
@@ -317,8 +318,10 @@ export class VirtualAddresses {
 
   /** Before the front stops. An address that no other front can hold stays until `stop`. */
   async handOver(): Promise<void> {
+    const sinceMs = performance.now()
     await this.drain({ targetWaitMs: 0 })
     this.#setDraining(true)
+    await this.#whenPassed(sinceMs)
     // Another front stands by, but no move has reached it. It must not wait while this one refuses new clients.
     const wanted = movesAway(this.#view.addresses, this.#self.id)
     if (wanted.length === 0) return
@@ -337,6 +340,17 @@ export class VirtualAddresses {
     }
     await Promise.allSettled(wanted.map(({ address }) => leave(address)))
     await this.stop()
+  }
+
+  /** The connections that other fronts finish need this one to pass their packets on. They get the time of its own. */
+  async #whenPassed(sinceMs: number): Promise<void> {
+    const isPassing = (address: string) => this.#passages.at(address)?.passage.role === 'holder'
+    const isOver = (): boolean => {
+      const { finishLeftMs = 0, deadlineLeftMs } = this.#deps.waitLimits?.(sinceMs) ?? {}
+      const usualLeftMs = sinceMs + this.#config.front.handoverTimeoutMs - performance.now()
+      return (deadlineLeftMs ?? Math.max(finishLeftMs, usualLeftMs)) <= 0
+    }
+    await this.#when(() => !this.#held().some(isPassing) || isOver(), Number.POSITIVE_INFINITY)
   }
 
   /** Takes the addresses of another front without its help. */
@@ -851,8 +865,17 @@ export class VirtualAddresses {
         (each) => listenerWarning(each, this.#config) ?? [],
       ),
       ...this.#probes.notes(this.#ways()),
+      ...[...this.#finishing.keys()].flatMap((address) => this.#finishingNote(address)),
       ...unreached.map(({ id }) => this.#unreachedNote(id)),
       ...(this.#failure ? [this.#failure.text] : []),
+    ]
+  }
+
+  #finishingNote(address: string): string[] {
+    const [open, left] = [this.#passages.at(address), this.#countAt(address)]
+    if (open === undefined || left === 0) return []
+    return [
+      `it still finishes ${count(left, 'connection')} at ${address}, whose packets ${open.peer} passes on; keep both machines running until then`,
     ]
   }
 
@@ -951,5 +974,5 @@ function failedMove(address: string, to: string | null, failure: string): Addres
 }
 
 function add(sums: Record<string, number>, counts: Record<string, number>): void {
-  for (const [kind, count] of Object.entries(counts)) sums[kind] = (sums[kind] ?? 0) + count
+  for (const [kind, more] of Object.entries(counts)) sums[kind] = (sums[kind] ?? 0) + more
 }

@@ -78,6 +78,7 @@ t.test('three fronts behind NAT and strict firewalls', { skip }, async (t) => {
       execFileSync('ip', ['neighbour', 'flush', 'to', address])
       t.equal(await frontAt(address), to, 'only the holder answers for the address')
       t.notOk(hasReturned(), 'the drain waits')
+      t.match((await rig.aries(to, 'status')).stdout, `finishes 9 connections at ${address}`)
       t.same(await answers.end(), [])
       t.match(await move, { to, failure: null, moved: { webSocket: 9 }, finishedMs: Number })
       t.equal((await move).ended['response'], undefined)
@@ -239,6 +240,21 @@ t.test('three fronts behind NAT and strict firewalls', { skip }, async (t) => {
     t.equal(await exitCode, 0)
     t.same(rig.tracesAt(from), [])
     await rig.start(from)
+  })
+
+  await t.test('the last front to stop passes packets on for the one before', async (t) => {
+    const from = await rig.holder(ADDRESS)
+    const answers = await upstream.start(ADDRESS)
+    const exitCodes = [rig.end(from, 'SIGTERM')]
+    const to = await rig.holder(ADDRESS, (id) => id !== from)
+    const third = rig.ids.find((id) => id !== from && id !== to)!
+    await rig.succeed(third, 'drain', third)
+    exitCodes.push(rig.end(to, 'SIGTERM'))
+    await until(`${to} stops`, async () => /not serving/.test(String((await rig.status(to)).notes)))
+    t.same(await answers.end(), [])
+    t.same(await Promise.all(exitCodes), [0, 0])
+    await Promise.all([rig.start(from), rig.start(to)])
+    await undrain(third)
   })
 
   await t.test('a failback and a restart wait for no answer', async (t) => {

@@ -86,14 +86,27 @@ t.test('two fronts', { skip }, async (t) => {
     await movesAsBefore(t)
   })
 
-  await t.test('a firewall that takes packets only for addresses of its machine', async (t) => {
-    const rule = 'fib daddr . iif type != { local, broadcast, multicast } drop'
-    const table = `table inet host { chain in { type filter hook prerouting priority 0; ${rule}; }; }`
+  const addRule = (t: Test, hook: string, rule: string): void => {
+    const table = `table inet host { chain only { type filter hook ${hook} priority 0; ${rule}; }; }`
     for (const id of rig.ids) rig.run(id, 'nft', table)
     t.teardown(() => rig.ids.forEach((id) => void rig.run(id, 'nft', 'delete table inet host')))
-    await restartStandby()
-    await says(/at f\d, a rule of the firewall or of policy routing drops packets/)
-    await movesAsBefore(t)
+  }
+  for (const [hook, rule] of Object.entries({
+    input: 'fib daddr type != { local, broadcast, multicast } drop',
+    output: 'ct state untracked accept; meta l4proto tcp fib saddr type != local drop',
+  })) {
+    await t.test(`an ${hook} chain that allows only the addresses of its machine`, async (t) => {
+      addRule(t, hook, rule)
+      await restartStandby()
+      await says(/at f\d, the listeners do not answer at the virtual IP/)
+      await movesAsBefore(t)
+    })
+  }
+
+  await t.test("a firewall that opens only one listener's port passes the probe", async (t) => {
+    addRule(t, 'prerouting', `ip daddr ${ADDRESS} tcp dport != ${PORTS.http} drop`)
+    const [move] = await rig.handOver(await rig.holder(ADDRESS))
+    t.type(move!.finishedMs, 'number')
   })
 
   await t.test('clients whose port a DNAT rule changes', async (t) => {

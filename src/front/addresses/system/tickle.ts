@@ -53,11 +53,12 @@ export function segment(
   fromPort: number,
   to: Buffer,
   toPort: number,
-  flags = SYN_ACK,
+  { flags, sequence } = { flags: SYN_ACK, sequence: 0 },
 ): Buffer {
   const bytes = Buffer.alloc(20)
   bytes.writeUInt16BE(fromPort, 0)
   bytes.writeUInt16BE(toPort, 2)
+  bytes.writeUInt32BE(sequence, 4)
   // With 0, a new entry of conntrack would take this for the response to a SYN, and believe its numbers.
   bytes.writeUInt32BE(1, 8)
   bytes.set([(bytes.length / 4) << 4, flags, 4, 0], 12)
