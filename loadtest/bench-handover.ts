@@ -2,7 +2,6 @@
 import { once } from 'node:events'
 import { connect, type Socket } from 'node:net'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Option } from 'commander'
 import {
   breakagesAt,
   breakMove,
@@ -24,7 +23,8 @@ import { inRounds } from './rounds.ts'
 
 const USUAL_PARTS = ['planned', 'failures']
 const PARTS = [...USUAL_PARTS, 'steps']
-const SYSTEMS = ['aries', 'haproxy']
+/** `pass-on`: Aries with `front.passOn`, which changes only planned moves. */
+const SYSTEMS = ['aries', 'pass-on', 'haproxy']
 const PEER = 'HAProxy with keepalived'
 /** Each WebSocket sends once in this time, and each busy connection. */
 const INTERVALS_MS = { WebSocket: 10_000, 'HTTP/1.1': 1_000 }
@@ -40,7 +40,6 @@ interface Options extends RunOptions {
   readonly busy: number
   readonly only?: readonly string[]
   readonly systems?: readonly string[]
-  readonly passOn?: boolean
   readonly steps?: readonly string[]
 }
 
@@ -154,13 +153,18 @@ async function failures(name: string, system: System): Promise<FailureRow[]> {
   return rows
 }
 
-interface StepRow extends Consequences {
+export interface StepRow extends Consequences {
+  readonly system: string
   readonly step: string
   readonly failure: string
 }
 
 /** Throws if the fronts do not recover. */
-async function brokenMoves({ passOn = false, steps }: Options): Promise<StepRow[]> {
+async function brokenMoves(
+  system: string,
+  passOn: boolean,
+  { steps }: Options,
+): Promise<StepRow[]> {
   const chosen = (passOn ? PASSING_STEPS : MOVE_STEPS).filter(
     (each) => steps?.includes(each) ?? true,
   )
@@ -169,8 +173,8 @@ async function brokenMoves({ passOn = false, steps }: Options): Promise<StepRow[
   try {
     for (const breakage of breakagesAt(chosen)) {
       const failure = `the ${breakage.victim} loses its ${breakage.loses}`
-      progress(`${breakage.step}: ${failure}`)
-      rows.push({ step: breakage.step, failure, ...(await breakMove(rig, breakage)) })
+      progress(`${system}, ${breakage.step}: ${failure}`)
+      rows.push({ system, step: breakage.step, failure, ...(await breakMove(rig, breakage)) })
     }
     return rows
   } finally {
@@ -192,16 +196,20 @@ async function using<T>(
 
 async function run(options: Options): Promise<Outcome> {
   await enterOwnNetwork()
-  const { only = USUAL_PARTS, passOn = false, systems = SYSTEMS } = options
+  const { only = USUAL_PARTS, systems = SYSTEMS } = options
+  const settings = [
+    ...(systems.includes('aries') ? [['Aries', false] as const] : []),
+    ...(systems.includes('pass-on') && isInstalled('nft')
+      ? [['Aries, passOn', true] as const]
+      : []),
+  ]
   const hasPeer = systems.includes('haproxy') && ['haproxy', 'keepalived'].every(isInstalled)
   const origin = await startOrigin()
   const moved: PlannedRow[] = []
   if (only.includes('planned')) {
-    if (systems.includes('aries'))
+    for (const [name, passOn] of settings)
       moved.push(
-        ...(await using(startAries('lan', true, passOn), (each) =>
-          planned('Aries', each, options),
-        )),
+        ...(await using(startAries('lan', true, passOn), (each) => planned(name, each, options))),
       )
     if (hasPeer)
       moved.push(...(await using(startHaproxy(), (each) => planned(PEER, each, options))))
@@ -210,16 +218,16 @@ async function run(options: Options): Promise<Outcome> {
     const rows: FailureRow[] = []
     for (const preset of systems.includes('aries') ? ['local', 'lan'] : []) {
       rows.push(
-        ...(await using(startAries(preset, false, passOn), (each) =>
-          failures(`Aries, ${preset}`, each),
-        )),
+        ...(await using(startAries(preset, false), (each) => failures(`Aries, ${preset}`, each))),
       )
     }
     if (hasPeer) rows.push(...(await using(startHaproxy(), (each) => failures(PEER, each))))
     return rows
   })
   origin.kill()
-  const broken = only.includes('steps') ? await brokenMoves(options) : []
+  const broken: StepRow[] = []
+  for (const [name, passOn] of only.includes('steps') ? settings : [])
+    broken.push(...(await brokenMoves(name, passOn, options)))
   const own = moved.filter(({ system }) => system !== PEER)
   return {
     rows: [...moved, ...failed, ...broken],
@@ -243,6 +251,7 @@ async function run(options: Options): Promise<Outcome> {
         { key: 'toldMs', title: 'silent client told after ms', spread: true },
       ]),
       formatTable(broken, [
+        { key: 'system', title: 'broken moves' },
         { key: 'step', title: 'step of a move' },
         { key: 'failure', title: 'what' },
         { key: 'unservedMs', title: 'new clients unserved for ms' },
@@ -251,6 +260,7 @@ async function run(options: Options): Promise<Outcome> {
       hasPeer || !systems.includes('haproxy')
         ? ''
         : 'for the peer: apt-get install haproxy keepalived',
+      isInstalled('nft') ? '' : 'for `pass-on`: apt-get install nftables',
     ],
     faults: own.flatMap(({ clients, closed, lost }) =>
       closed + lost > 0 ? [`${clients}: ${closed} connections closed, ${lost} messages lost`] : [],
@@ -265,7 +275,6 @@ await runBenchmark<Options>({
     countOption('--busy <n>', 'HTTP/1.1 connections, each with a request every second', 1_000),
     listOption('--only', 'what to measure', PARTS),
     listOption('--systems', 'what holds the address', SYSTEMS),
-    new Option('--pass-on', 'with `front.passOn`'),
     listOption('--steps', 'where `--only steps` breaks a move', PASSING_STEPS),
   ],
   rounds: 3,

@@ -21,7 +21,7 @@ export const BENCHMARKS: readonly (Program & { readonly minutes: number })[] = [
   bench('reload', 3, 'lost requests while a front is reloaded and replaced'),
   bench(
     'handover',
-    12,
+    17,
     'what clients notice when their front is drained or dies, beside HAProxy with keepalived',
   ),
   bench('year', 110, 'the outage of eleven kinds of programs by the events of a year (root)'),

@@ -34,7 +34,7 @@ export async function holderOf({ rig }: System): Promise<string> {
 export async function startAries(
   preset: string,
   hasNode: boolean,
-  passOn: boolean,
+  passOn = false,
 ): Promise<System> {
   const rig = await Rig.create({
     heuristics: 'all',
