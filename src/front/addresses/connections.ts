@@ -60,6 +60,16 @@ export interface Batch {
   readonly kinds: readonly MovedKind[]
 }
 
+export interface Passable {
+  /** Those whose packets are to be passed. */
+  readonly ports: number[]
+  /** Whether a NAT rule applies to a connection at the address. */
+  readonly isTranslated: boolean
+  readonly connections: number
+  /** For so many more connections. */
+  readonly room: number
+}
+
 /** A move from this shard. */
 interface Outgoing {
   readonly departure: Departure
@@ -173,14 +183,14 @@ export class AddressConnections implements ClientWatcher {
 
     // At the same front, if packets are passed on. `leaver.ts` has the order.
 
-    /** The ports whose packets are to be passed, and whether a NAT rule applies to a connection. */
-    passable: ({ address }: At): { ports: number[]; isTranslated: boolean } => {
+    passable: ({ address }: At): Passable => {
       const departure = this.#departure({ address })
       const open = departure.open()
       // A listener that was removed may still have connections. A Unix socket has no port.
       const all = [...this.#deps.listeners.sockets(), ...open.map(({ ends }) => ends)]
       const ports = [...new Set(all.map(({ port }) => port))].filter((port) => port !== 0)
-      return { ports, isTranslated: open.some((tracked) => departure.isTranslated(tracked)) }
+      const isTranslated = open.some((tracked) => departure.isTranslated(tracked))
+      return { ports, isTranslated, connections: open.length, room: this.#room }
     },
     /** Lets new connections send without their address, and with `address` also those that are open there. */
     keepAnswering: ({ address }: Partial<At>): void => {
@@ -348,9 +358,13 @@ export class AddressConnections implements ClientWatcher {
     return batch
   }
 
+  get #room(): number {
+    return Math.min(this.#deps.engine.room, this.#deps.sessions.room)
+  }
+
   #checkRoom(batch: readonly Carried[], restored: number): void {
-    const { engine, sessions, listeners } = this.#deps
-    if (restored + batch.length > Math.min(engine.room, sessions.room)) {
+    const { listeners } = this.#deps
+    if (restored + batch.length > this.#room) {
       throw new AriesError(
         'ARIES_E_MOVE_REFUSED',
         'the moved connections would exceed front.connectionsMax of the receiving front',

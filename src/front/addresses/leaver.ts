@@ -59,10 +59,20 @@ export async function finishConnections(
   const { open } = deps
   const finished: Finished = { kinds: [], ended: [], left: [], pauseMs: 0, ms: 0 }
   const failed = new Set<ShardPort>()
+  const refusals = new Set<string>()
   /** Resolves with false if the holder has refused it. */
   const send = async ({ packed, kinds }: Batch): Promise<boolean> => {
     const lost = await open.link.port.call('follow', { address, packed }).catch(() => kinds.length)
-    if (typeof lost === 'string') return false
+    if (typeof lost === 'string') {
+      if (!refusals.has(lost)) {
+        deps.log.warn(
+          { address, why: lost },
+          'connections cannot follow their virtual IP, and their clients are asked to connect again',
+        )
+      }
+      refusals.add(lost)
+      return false
+    }
     finished.kinds.push(...kinds.slice(lost))
     finished.ended.push(...Array<EndedKind>(lost).fill('other'))
     return true

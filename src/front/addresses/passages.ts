@@ -6,6 +6,7 @@ import type { FrontLink } from './front-links.ts'
 import { Passage, type Place } from './passage.ts'
 import { survives } from './passing.ts'
 import { callAll, type ShardPort } from './shard-calls.ts'
+import { forgetClosedSockets } from './system/kernel-sockets.ts'
 
 export type PassageMethods = ReturnType<Passages['methodsFor']>
 type Link = FrontLink<PassageMethods>
@@ -20,6 +21,13 @@ interface PassagesDeps {
 
 interface At {
   readonly address: string
+}
+
+interface Opening extends At {
+  readonly from: string
+  readonly place: Place
+  /** Those of the holder at the address. */
+  readonly connections: number
 }
 
 export interface OpenPassage {
@@ -65,10 +73,10 @@ export class Passages {
     }
     try {
       if (!(await link.canPassOn())) throw new Error(`${peer} runs a release before 0.9.0`)
-      const open = await this.#join(address, peer, link).catch(at(self))
+      const { open, connections } = await this.#join(address, peer, link).catch(at(self))
       const { passage } = open
       const place = await link.port
-        .call('openPassage', { address, from: self, place: passage.place })
+        .call('openPassage', { address, from: self, place: passage.place, connections })
         .catch(at(peer))
       const prepare = async () => {
         await passage.connect(place)
@@ -85,7 +93,7 @@ export class Passages {
   }
 
   /** The passage to the same front stays, so an address can move back without a loss. */
-  async #join(address: string, peer: string, link: Link): Promise<OpenPassage> {
+  async #join(address: string, peer: string, link: Link) {
     const why = this.whyNot(address)
     if (why !== undefined) throw new Error(why)
     const all = callAll(this.#deps.shards())
@@ -98,7 +106,8 @@ export class Passages {
     if (open.peer !== peer) throw new Error(`it passes packets to ${open.peer}`)
     open.link = link
     open.passage.addPorts(found.flatMap(({ ports }) => ports))
-    return open
+    const sum = (key: 'connections' | 'room'): number => found.reduce((n, each) => n + each[key], 0)
+    return { open, connections: sum('connections'), room: sum('room') }
   }
 
   #create(address: string, peer: string, link: Link): OpenPassage {
@@ -120,9 +129,13 @@ export class Passages {
       for (const address of this.#open.keys()) if (isOfLink(address)) void this.close(address)
     })
     return {
-      openPassage: async (params: At & { from: string; place: Place }): Promise<Place> => {
+      openPassage: async (params: Opening): Promise<Place> => {
         link.watch('the other front does not answer')
-        const { passage } = await this.#join(params.address, params.from, link as Link)
+        const { open, room } = await this.#join(params.address, params.from, link as Link)
+        // The address would move first, and the connections that do not fit would then be closed.
+        if (params.connections > room) throw new Error(NO_ROOM)
+        const { passage } = open
+        await forgetClosedSockets(params.address)
         await passage.connect(params.place)
         passage.setReceiving('probes')
         return passage.place
@@ -192,5 +205,6 @@ const NOT_PASSED =
   'a packet with the source address of a client does not get from one front to the other and back; check whether the network verifies source addresses, and that the output chains of both firewalls accept `ct state untracked`'
 const NOT_SERVED =
   'the listeners do not answer at the virtual IP while the machine does not have it; check that the firewall opens their ports to the other fronts, and that no rule drops packets to or from an address that is not local'
+const NO_ROOM = '`front.connectionsMax` leaves no room for the connections at the virtual IP'
 const TRANSLATED =
   'a DNAT rule changes the destination of clients; listen at the port that the clients connect to'

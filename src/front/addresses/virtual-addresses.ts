@@ -291,6 +291,7 @@ export class VirtualAddresses {
       }),
     )
     if (moves.some(({ outcome }) => outcome.failure !== null)) this.#setDraining(wasDraining)
+    if (isForRestart) await this.#whenPassed(startMs)
     const addresses = [
       ...earlier.filter(({ address, failure }) => failure === null && !finishing.has(address)),
       ...(await Promise.all(finishing.values())),
@@ -350,6 +351,8 @@ export class VirtualAddresses {
       const usualLeftMs = sinceMs + this.#config.front.handoverTimeoutMs - performance.now()
       return (deadlineLeftMs ?? Math.max(finishLeftMs, usualLeftMs)) <= 0
     }
+    if (!this.#held().some(isPassing)) return
+    this.#deps.log.info('the front waits for the connections that it passes on to another front')
     await this.#when(() => !this.#held().some(isPassing) || isOver(), Number.POSITIVE_INFINITY)
   }
 

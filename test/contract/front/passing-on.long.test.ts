@@ -1,7 +1,7 @@
 /** With `front.passOn`, a virtual IP moves at once, and its old holder finishes what runs. */
 import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { connect } from 'node:net'
+import { connect, type Socket } from 'node:net'
 import { text } from 'node:stream/consumers'
 import t from 'tap'
 import { allAnswered, everyClient, failuresOf } from '../../addresses/clients.ts'
@@ -196,6 +196,31 @@ t.test('three fronts behind NAT and strict firewalls', { skip }, async (t) => {
     await undrain(back.from)
   })
 
+  await t.test('a client uses its port again while the address is away', async (t) => {
+    const ask = (line: string) =>
+      connect({ host: ADDRESS6, port: PORTS.http, localPort: 20_001 }).on(
+        'connect',
+        function (this: Socket) {
+          this.write(`${line} HTTP/1.0\r\n\r\n`)
+        },
+      )
+    await text(ask('GET /front'))
+    const there = await drain(ADDRESS6)
+    await there.move
+    const third = rig.ids.find((id) => id !== there.from && id !== there.to)!
+    await rig.succeed(third, 'drain', third)
+    await undrain(there.from)
+    t.match(rig.run(there.from, 'ss', '-tan'), /TIME-WAIT.*:20001/)
+    const answer = text(ask('GET /held'))
+    await until('the answer runs', () => upstream.responses.length === 1)
+    const back = await drain(ADDRESS6)
+    t.notMatch(rig.run(there.from, 'ss', '-tan'), /:20001/)
+    upstream.responses.pop()!.end('x'.repeat(1_000_000))
+    t.equal((await answer).split('first ')[1]!.length, 1_000_000)
+    await back.move
+    await undrain(third, back.from)
+  })
+
   await t.test('a move to a third front costs only the oldest connections', async (t) => {
     const first = await upstream.start(ADDRESS)
     const there = await drain(ADDRESS)
@@ -250,7 +275,7 @@ t.test('three fronts behind NAT and strict firewalls', { skip }, async (t) => {
     const third = rig.ids.find((id) => id !== from && id !== to)!
     await rig.succeed(third, 'drain', third)
     exitCodes.push(rig.end(to, 'SIGTERM'))
-    await until(`${to} stops`, async () => /not serving/.test(String((await rig.status(to)).notes)))
+    await until(`${to} waits`, () => rig.log(to).includes('connections that it passes on'))
     t.same(await answers.end(), [])
     t.same(await Promise.all(exitCodes), [0, 0])
     await Promise.all([rig.start(from), rig.start(to)])

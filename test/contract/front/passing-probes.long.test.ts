@@ -1,6 +1,6 @@
 /** Where passing on cannot work, `aries status` says why, and the address moves with its connections. */
 import { once } from 'node:events'
-import { symlinkSync, writeFileSync } from 'node:fs'
+import { readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { connect } from 'node:net'
 import { join } from 'node:path'
 import t, { type Test } from 'tap'
@@ -126,6 +126,27 @@ t.test('two fronts', { skip }, async (t) => {
     await movesAsBefore(t)
   })
 
+  await t.test('a front without room refuses the address, and nothing closes', async (t) => {
+    const holder = await rig.holder(ADDRESS)
+    const sockets = Array.from({ length: 30 }, () => connect(PORTS.http, ADDRESS))
+    const askAll = async (): Promise<void> => {
+      for (const socket of sockets) socket.write('GET /front HTTP/1.1\r\nHost: a\r\n\r\n')
+      await Promise.all(sockets.map((socket) => once(socket, 'data')))
+    }
+    await askAll()
+    const config = JSON.parse(readFileSync(join(rig.folder, 'aries.yaml'), 'utf8'))
+    const small = join(rig.folder, 'small.yaml')
+    writeFileSync(
+      small,
+      JSON.stringify({ ...config, front: { ...config.front, connectionsMax: 20 } }),
+    )
+    await restartStandby(['env', `ARIES_CONFIG=${small}`])
+    await says(/at f\d, `front.connectionsMax` leaves no room/)
+    t.match(await rig.aries(holder, 'drain', holder), { code: 1, stdout: /connectionsMax/ })
+    await askAll()
+    for (const socket of sockets) socket.destroy()
+  })
+
   await t.test('no nft, and one that the kernel refuses', async (t) => {
     const folder = t.testdir()
     symlinkSync(process.execPath, join(folder, 'node'))
@@ -137,6 +158,23 @@ t.test('two fronts', { skip }, async (t) => {
     await restartStandby()
     await says(/at f\d, `nft` .*not permitted/)
     await movesAsBefore(t)
+  })
+
+  await t.test('the restart of a holder waits while it passes packets on', async (inner) => {
+    await restartStandby()
+    const from = await rig.holder(ADDRESS)
+    await rig.handOver(from)
+    await restartStandby()
+    const answers = await upstream.start(ADDRESS, ['HTTP/1.1'])
+    const drained = rig.succeed(from, 'drain', otherThan(from))
+    await rig.holder(ADDRESS, (id) => id === from)
+    const restarted = rig.succeed(from, 'restart', from)
+    await until(`${from} waits`, () => rig.log(from).includes('connections that it passes on'))
+    inner.same(await answers.end(), [])
+    await Promise.all([drained, restarted])
+    const { pid } = await rig.status(from)
+    t.teardown(() => void process.kill(pid, 'SIGKILL'))
+    await rig.succeed(from, 'undrain', otherThan(from))
   })
 
   await t.test('an address that a command moves', async () => {
