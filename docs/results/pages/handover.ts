@@ -1,5 +1,5 @@
 /** The figures of the benchmark `handover`. */
-import type { FailureRow, PlannedRow } from '../../../loadtest/bench-handover.ts'
+import type { FailureRow, PlannedRow, StepRow } from '../../../loadtest/bench-handover.ts'
 import { figuresTable } from '../../reference/pages/markdown.ts'
 import { cellOf, originsOf, Results, whole } from './published.ts'
 
@@ -12,7 +12,7 @@ export function handoverParts(folder: string): string[] {
   ).report
   const failed = new Results<FailureRow>(folder, 'handover').newest(
     'failures',
-    (row) => 'failure' in row,
+    (row) => 'servedMs' in row,
   ).report
   const moves = planned.rows
     .filter((row) => 'moves' in row)
@@ -22,7 +22,7 @@ export function handoverParts(folder: string): string[] {
       ...[row.p50Ms, row.p99Ms].map((ms) => `${seconds(ms)} s`),
     ])
   const failures = failed.rows
-    .filter((row) => 'failure' in row)
+    .filter((row) => 'servedMs' in row)
     .map((row) => [
       `${row.system}: ${row.failure}`,
       cellOf(row, 'servedMs', seconds, 's'),
@@ -45,5 +45,21 @@ export function handoverParts(folder: string): string[] {
       ...failures,
     ]),
     originsOf([planned, failed]),
+  ]
+}
+
+/** For each setting and failure, the worst step of a move. */
+export function brokenMoveParts(folder: string): string[] {
+  const isStep = (row: StepRow): boolean => 'step' in row
+  const { report } = new Results<StepRow>(folder, 'handover').newest('steps', isStep)
+  const groups = Map.groupBy(report.rows.filter(isStep), (row) => `${row.system}: ${row.failure}`)
+  const rows = Array.from(groups, ([name, steps]) => {
+    const worst = (key: 'unservedMs' | 'twoHoldersMs'): string =>
+      `${seconds(Math.max(...steps.map((step) => step[key])))} s`
+    return [name, whole(steps.length), worst('unservedMs'), worst('twoHoldersMs')]
+  })
+  return [
+    figuresTable([['during a move', 'steps', 'new clients unserved', 'two holders'], ...rows]),
+    originsOf([report]),
   ]
 }

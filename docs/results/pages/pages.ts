@@ -7,10 +7,11 @@ import { figuresTable } from '../../reference/pages/markdown.ts'
 import { networkParts } from './availability.ts'
 import { balancingParts } from './balancing.ts'
 import { killedParts, otherParts, peersParts } from './comparison.ts'
-import { handoverParts } from './handover.ts'
+import { brokenMoveParts, handoverParts } from './handover.ts'
 import { overloadParts } from './overload.ts'
 import { plainTables } from './plain-tables.ts'
 import { promisesTable } from './promises.ts'
+import { rebootParts } from './reboot-answers.ts'
 import { siteParts } from './site.ts'
 import { yearParts } from './year.ts'
 
@@ -60,11 +61,13 @@ export function figureFiles(folder = join(ROOT, 'docs/figures')): GeneratedFile[
       networks: networkParts(folder),
       push: plainTables(folder, 'push'),
       handover: handoverParts(folder),
+      broken: brokenMoveParts(folder),
       killed: killedParts(folder),
       outage: plainTables(folder, 'outage'),
     }),
     filled('docs/results/running-work.md', {
       answers: plainTables(folder, 'long-answers'),
+      reboot: rebootParts(folder),
       hocuspocus: plainTables(folder, 'hocuspocus'),
     }),
     filled('docs/results/balancing.md', balancing),

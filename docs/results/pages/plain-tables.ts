@@ -128,7 +128,9 @@ export function plainTables(
   const results = new Results<Record<string, number>>(folder, name)
   results.newest('rows', () => true)
   const keys = Object.keys(COLUMNS[name])
-  return results.reports.flatMap((report) => [
+  // A benchmark may have a second kind of rows, with a table of its own.
+  const reports = results.reports.filter(({ rows }) => rows.some((row) => keys[0]! in row))
+  return reports.flatMap((report) => [
     figuresTable([
       Object.values(COLUMNS[name]),
       ...shown(report.rows).map((row) => keys.map((key) => cellOf(row, key, figure))),
