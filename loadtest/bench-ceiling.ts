@@ -56,7 +56,7 @@ async function measure(primary: Postgres, pid: number, { rounds, seconds }: Opti
   const rows = []
   try {
     for (const workers of WORKERS) {
-      const load = { workers, bytes: BYTES, pauseMs: 0 }
+      const load = { workers, bytes: BYTES }
       // Creates the workers and their sections.
       await drive(driver, load, 0.5)
       const round = async () => {

@@ -90,12 +90,12 @@ async function measure(
   seconds: number,
 ): Promise<Hits & Cpu> {
   const pathOf = (key: number): string => `/${path}/k${key}`
-  // One additional key for the warm-up, for cases in which the other keys must be new.
-  const running = await contender.start(one.keys + 1)
+  const running = await contender.start()
   try {
     const shot = { url: running.url, method: 'POST' as const, connections: CONNECTIONS }
     let next = 0
     const inTurn = (): string => pathOf(next++ % one.keys)
+    // If the keys must be new, the warm-up uses a further key.
     const warmPath = one.areNew ? () => pathOf(one.keys) : inTurn
     // Uses each key once and then continues for a while. The measured speed decides how many
     // requests fill the time.

@@ -5,7 +5,6 @@ export interface Program {
   readonly name: string
   /** In this folder. */
   readonly file: string
-  readonly args?: readonly string[]
   readonly about: string
 }
 
@@ -16,9 +15,7 @@ export const BENCHMARKS: readonly (Program & { readonly minutes: number })[] = [
   bench('balance', 15, 'unequal, slow and failing servers, beside HAProxy and nginx'),
   bench('overload', 5, 'responses in time at up to ten times the capacity, and beside HAProxy'),
   bench('surge', 1, 'a surge of autocannon on the demo, with a latency target and without'),
-  bench('connections', 3, 'memory of a front for idle connections and WebSockets'),
   bench('troubles', 3, 'a stalled log, crashes, hangs and little memory, beside HAProxy (root)'),
-  bench('reload', 3, 'lost requests while a front is reloaded and replaced'),
   bench(
     'handover',
     17,
@@ -29,15 +26,8 @@ export const BENCHMARKS: readonly (Program & { readonly minutes: number })[] = [
   bench('tasks', 4, 'tasks and uploads, beside two Node processes behind nginx'),
   bench('commands', 3, 'Express as a command, as upstreams, and behind nginx (root)'),
   bench('first-tasks', 1, 'the first tasks on a node that has just restarted'),
-  bench('workers', 8, 'durable counters, beside workerd and Express on PostgreSQL'),
-  {
-    ...bench('workers', 8, 'inserts into databases, beside workerd and Express on PostgreSQL'),
-    name: 'sql',
-    args: ['--sql'],
-  },
+  bench('sql', 8, 'inserts into databases, beside workerd and Express on PostgreSQL'),
   bench('objects', 6, 'a project with Durable Objects, beside workerd'),
-  bench('rooms', 1, 'messages between WebSocket clients, beside a plain server of ws'),
-  bench('store', 3, 'commits to SQLite and PostgreSQL, alone and contended'),
   bench('ceiling', 3, 'writes that one PostgreSQL with a standby carries, beside pgbench'),
   bench('backup', 13, 'commits during a backup and beside a large neighbour, in both stores'),
   bench('outage', 2, '10,000 open workers and 5,000 WebSockets while PostgreSQL is away'),
@@ -48,7 +38,6 @@ export const BENCHMARKS: readonly (Program & { readonly minutes: number })[] = [
   bench('moves', 25, 'live moves, their neighbours, and workers whose process is killed'),
   bench('unequal', 3, 'throughput of unequal nodes without moves, with them, and placed by hand'),
   bench('scaling', 10, 'throughput of 1, 2, 4 and 8 equal nodes, for tasks and workers'),
-  bench('idle', 5, 'memory and CPU of idle workers, and the latency of waking one'),
   bench('keys', 10, 'memory and speed while a million keys are used once'),
   bench('sleepers', 2, 'a deploy, a drain and a failover with 100,000 sleeping workers'),
   bench('hosts', 9, 'workers in 1 to 16 host processes of a node'),
@@ -92,8 +81,5 @@ function bench(name: string, minutes: number, about: string): (typeof BENCHMARKS
 
 /** The program that this process runs. */
 export function runningProgram(): Program | undefined {
-  const [, main = '', ...given] = process.argv
-  return PROGRAMS.findLast(
-    ({ file, args = [] }) => file === basename(main) && args.every((arg) => given.includes(arg)),
-  )
+  return PROGRAMS.find(({ file }) => file === basename(process.argv[1] ?? ''))
 }

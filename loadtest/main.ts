@@ -20,7 +20,7 @@ const program = PROGRAMS.find((one) => one.name === name)
 if (program) {
   const url = new URL(program.file, import.meta.url)
   // Each program parses the command line, and some start themselves again with it.
-  process.argv = [process.execPath, fileURLToPath(url), ...(program.args ?? []), ...options]
+  process.argv = [process.execPath, fileURLToPath(url), ...options]
   await import(url.href)
 } else if (name === '--help' || name === '-h') {
   console.log(usage())

@@ -19,11 +19,11 @@ const VERSIONS = { express: '5.3.0', workerd: WORKERD_VERSION } as const
 
 type PeerModule = keyof typeof VERSIONS
 
-/** A server with durable counters: `POST /counter/k<n>` adds one. */
+/** A server with a durable state for each key. */
 export interface Contender {
   readonly name: string
-  /** Starts the server without any earlier state. It accepts the keys `k0` to `k<keys - 1>`. */
-  start(keys: number): Promise<Running>
+  /** Starts the server without any earlier state. */
+  start(): Promise<Running>
 }
 
 export interface Running {
@@ -63,10 +63,10 @@ const workerd: Contender = {
 
 const express: Contender = {
   name: 'Express + PostgreSQL',
-  async start(keys) {
+  async start() {
     const postgres = await startPostgres()
-    const file = fileURLToPath(new URL('./express-counter.ts', import.meta.url))
-    const child = fork(file, [PEERS_FOLDER, postgres.url, String(keys)], {
+    const file = fileURLToPath(new URL('./express-orders.ts', import.meta.url))
+    const child = fork(file, [PEERS_FOLDER, postgres.url], {
       execArgv: [],
       env: { ...process.env, NODE_ENV: 'production' },
     })

@@ -141,11 +141,10 @@ export function reportText({ rows, ...rest }: { readonly rows: readonly object[]
 
 /** Without `--json`, and with the variables that change figures: `TMPDIR` decides whether writes reach a disk. */
 function commandLine(): string {
-  const { name, args = [] } = runningProgram() ?? {}
+  const name = runningProgram()?.name
   const given = process.argv.slice(2)
   const words = given
     .filter((word, i) => !/^--json(=|$)/.test(word) && given[i - 1] !== '--json')
-    .filter((word) => !args.includes(word))
     .map((word) => (/^[\w.,/=:@-]+$/.test(word) ? word : JSON.stringify(word)))
   const variables = ['TMPDIR', 'ARIES_SOCKETS'].flatMap((variable) => {
     return process.env[variable] ? `${variable}=${process.env[variable]}` : []

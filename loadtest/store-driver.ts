@@ -1,7 +1,6 @@
 /**
  * One process of `store-drivers.ts`: opens the store, commits as a host does, and reports the times.
  */
-import { setTimeout as sleep } from 'node:timers/promises'
 import { type Claimed, openWriter } from './store-writer.ts'
 
 export interface Drive {
@@ -9,8 +8,6 @@ export interface Drive {
   readonly workers: number
   /** Size of the single section that a record sets. */
   readonly bytes: number
-  /** Pause between two commits of the same worker. */
-  readonly pauseMs: number
 }
 
 export interface Driven {
@@ -42,7 +39,6 @@ async function run(drive: Drive & { seconds: number }): Promise<Driven> {
         const beganMs = performance.now()
         await writer.commit(worker, values[worker.seq % 2]!)
         latenciesMs.push(Math.round((performance.now() - beganMs) * 1_000) / 1_000)
-        if (drive.pauseMs > 0) await sleep(drive.pauseMs)
       }
     }),
   )

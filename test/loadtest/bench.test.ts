@@ -38,7 +38,7 @@ t.test('the entry lists every benchmark, and refuses an unknown name', async (t)
 })
 
 t.test('the entry passes options on to the benchmark', async (t) => {
-  t.match(bench('connections', '--rounds', '0'), { status: 1, stderr: /--rounds.*whole number/ })
+  t.match(bench('sizing', '--rounds', '0'), { status: 1, stderr: /--rounds.*whole number/ })
 })
 
 t.test('rounds become their median and spread, and their failures add up', async (t) => {
@@ -98,7 +98,7 @@ t.test(
     const { folder, page, add } = published(t)
     add('sql', [], { faults: ['a write was lost'] })
     t.throws(() => page('README.md'), /sql-new\.json cannot be published: .*a write was lost/)
-    add('sql', [], { command: 'npm run bench -- workers' })
+    add('sql', [], { command: 'npm run bench -- tasks' })
     t.throws(() => page('README.md'), /not from sql/)
     for (const file of readdirSync(folder)) if (file.startsWith('sql')) rmSync(join(folder, file))
     t.throws(() => page('README.md'), /sql\*\.json lack the case "1,000 keys"/)

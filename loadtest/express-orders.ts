@@ -1,6 +1,6 @@
 /**
- * The usual way to write the counter and the orders: Express, and one PostgreSQL statement per request. `peers.ts`
- * runs it with the folder of the peers, the database and the number of keys to create.
+ * The usual way to write the orders: Express, and one PostgreSQL statement per request. `peers.ts`
+ * runs it with the folder of the peers and the database.
  */
 import type { IncomingMessage, Server, ServerResponse } from 'node:http'
 import { createRequire } from 'node:module'
@@ -23,27 +23,15 @@ interface Express {
 }
 
 const CONNECTIONS = 20
-const INCREMENT = {
-  name: 'increment',
-  text: 'UPDATE counters SET value = value + 1 WHERE key = $1 RETURNING value',
-}
 const INSERT = {
   name: 'insert',
   text: 'INSERT INTO orders (shop, who, cents) VALUES ($1, $2, $3) RETURNING id',
 }
 
-const [folder = '', url = '', keys = ''] = process.argv.slice(2)
+const [folder = '', url = ''] = process.argv.slice(2)
 const express = createRequire(join(folder, 'package.json'))('express') as () => Express
 const pool = new pg.Pool({ connectionString: url, max: CONNECTIONS })
-await pool.query('CREATE TABLE counters (key text PRIMARY KEY, value bigint NOT NULL)')
-await pool.query("INSERT INTO counters SELECT 'k' || i, 0 FROM generate_series(0, $1::int - 1) i", [
-  keys,
-])
 const app = express()
-app.post('/counter/:key', async (request, response) => {
-  const { rows } = await pool.query({ ...INCREMENT, values: [request.params.key] })
-  response.json({ value: Number(rows[0].value) })
-})
 await pool.query(`
   CREATE TABLE orders (id bigserial PRIMARY KEY, shop text, who text, cents bigint);
   CREATE INDEX by_who ON orders (shop, who)`)

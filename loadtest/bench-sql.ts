@@ -1,16 +1,13 @@
 /**
- * `npm run bench -- workers`: durable increments, `POST /counter/:key`, of one key, of a thousand
- * keys, and of a thousand keys without earlier requests (Express already has their rows, the others
- * create them). Compares Aries on SQLite and on PostgreSQL, a Durable Object in workerd with its
- * storage on the local disk, and Express with `UPDATE … RETURNING` on PostgreSQL. Each increment is
+ * `npm run bench -- sql`: durable inserts of a row with an index, `POST /orders/:key`, for one key, for a thousand
+ * keys, and for a thousand keys without earlier requests. Compares Aries on SQLite and on PostgreSQL, a Durable Object
+ * in workerd with its storage on the local disk, and Express with `INSERT … RETURNING` on PostgreSQL. Each insert is
  * acknowledged after an fsync. All run on this machine, in turn, and are restarted for each round.
- * `--sql` (`npm run bench -- sql`) inserts a row with an index instead, into a database for each key.
  *
  * `--beside <folder>` compares Aries only with the Aries of another checkout. Exits with 1 when a
  * request to Aries failed.
  */
 import { fileURLToPath } from 'node:url'
-import { Option } from 'commander'
 import { type ClusterOptions, TestCluster } from '../test/helpers/cluster.ts'
 import { startPostgres } from '../test/helpers/postgres.ts'
 import { type Outcome, type RunOptions, runBenchmark } from './benchmark.ts'
@@ -31,7 +28,6 @@ const ORDERS = fileURLToPath(new URL('./orders.ts', import.meta.url))
 
 interface Options extends RunOptions {
   readonly case: readonly string[]
-  readonly sql?: boolean
   readonly seconds: number
   readonly nodes: number
   readonly beside?: string
@@ -83,7 +79,7 @@ function withTimesBeside(rows: readonly Row[]): Row[] {
 }
 
 async function run(options: Options): Promise<Outcome> {
-  const { nodes, beside, encrypted, sql, seconds } = options
+  const { nodes, beside, encrypted, seconds } = options
   const own = aries(nodes, '', encrypted ? await enterEncrypted() : {})
   const hasPeers = beside === undefined && !encrypted
   const others = hasPeers
@@ -92,7 +88,7 @@ async function run(options: Options): Promise<Outcome> {
   const rows: Row[] = []
   for (const one of CASES.filter(({ name }) => options.case.includes(name))) {
     const round = async (): Promise<Row[]> => {
-      const all = await measureRound([...own, ...others], one, sql ? 'orders' : 'counter', seconds)
+      const all = await measureRound([...own, ...others], one, 'orders', seconds)
       return hasPeers ? all : withTimesBeside(all)
     }
     rows.push(...(await inRounds(options.rounds, round)))
@@ -107,7 +103,6 @@ await runBenchmark<Options>({
     countOption('--nodes <n>', 'number of Aries nodes; the others run as one server each', 1),
     besideOption('compare only with the Aries of another checkout'),
     encryptedOption(),
-    new Option('--sql', 'insert rows into databases instead'),
   ],
   rounds: 3,
   quick: { rounds: 1, seconds: 2 },
