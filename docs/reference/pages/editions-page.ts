@@ -33,7 +33,7 @@ const CHANGES: Readonly<Record<Setting, { readonly place: string; readonly notic
   sparePackages: {
     place: 'push',
     noticed:
-      '[Packages that only Aries and two tools need](releases.md#what-a-release-contains) stay out of a release. Code that loads such a package without naming it, as through `npm run`, needs it in `dependencies`.',
+      '[Packages that only Aries and two tools need](releases.md#what-a-release-contains) stay out of a release, unless it has a `command` or `push.before`. Code that loads such a package without naming it, as through `npm run`, needs it in `dependencies`.',
   },
   rollout: {
     place: 'push',

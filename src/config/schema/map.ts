@@ -35,7 +35,7 @@ export const nodeEntrySchema = z.strictObject({
     )
     .optional()
     .describe(
-      'Range of TCP ports for the pool and host processes of the node, such as `7400-7431`, for firewalls and published container ports. A deploy starts new processes before the old ones end, so allow two ports for each process. Absent: any free port.',
+      'Range of TCP ports for the pool, host and relay processes of the node, such as `7400-7431`, for firewalls and published container ports. A deploy starts new processes before the old ones end, so allow two ports for each process. Absent: any free port.',
     ),
   speed: z
     .number()
