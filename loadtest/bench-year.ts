@@ -5,7 +5,7 @@ import { seededRandom } from '../src/base/world.ts'
 import { type Outcome, type RunOptions, runBenchmark } from './benchmark.ts'
 import { listOption, wholeNumber } from './options.ts'
 import { formatCells, machine, progress } from './report.ts'
-import type { Harms } from './year/clients.ts'
+import type { Clients, Harms } from './year/clients.ts'
 import { deal, missingOf, resume, type Turn } from './year/deck.ts'
 import { EVENTS } from './year/events.ts'
 import { currentCommit, readFigures, setupOf, writeFigures } from './year/figures.ts'
@@ -36,6 +36,10 @@ import {
 
 /** An event begins at a drawn moment within this time. */
 const PAUSE_MS_MAX = 3_000
+/** A member's first pause of at most two minutes, and its probation. */
+const PROBATION_WATCH_MS = 150_000
+/** Each relapse doubles the pause, so this many probations come before a person's repair. */
+const PROBATIONS = 3
 
 interface Options extends RunOptions {
   readonly events?: readonly EventName[]
@@ -65,7 +69,27 @@ async function awaitRecovery({ cluster, clients }: Stage): Promise<void> {
   await Promise.all(returned.map((id) => cluster.succeed('undrain', id)))
 }
 
-/** The harm includes that of the repair, the probation and the failback. */
+/** What a fault costs between the end of the watch and a person's repair: `harms`, so many times. */
+interface Unwatched {
+  readonly harms: Harms
+  readonly times: number
+  readonly isLasting: boolean
+}
+
+/** Watches a fault until its harm has ended. A sick member then returns on probation while it is still sick. */
+async function endure(event: EventName, clients: Clients): Promise<Unwatched | undefined> {
+  let lasting = await awaitHealing(clients)
+  if (!lasting && event === 'sick') {
+    const harms = clients.count()
+    await sleep(PROBATION_WATCH_MS - STRETCH_MS)
+    lasting = await awaitHealing(clients)
+    if (!lasting) return { harms: harms(), times: PROBATIONS - 1, isLasting: false }
+  }
+  const times = (1_000 * REPAIR_SECONDS) / STRETCH_MS - STRETCHES_MAX
+  return lasting && { harms: lasting, times, isLasting: true }
+}
+
+/** The harm includes that of the probations, the repair and the failback. */
 async function play({ seed, ...turn }: Turn, stage: Stage): Promise<Play> {
   const { cluster, clients } = stage
   const random = seededRandom(seed)
@@ -74,21 +98,21 @@ async function play({ seed, ...turn }: Turn, stage: Stage): Promise<Play> {
   await sleep(random.next() * PAUSE_MS_MAX)
   cluster.note(`BEGINS ${titleOf(turn)}`)
   const repair = await EVENTS[turn.event].cases[turn.drawn]!(cluster, random)
-  let lasting: Harms | undefined
+  let unwatched: Unwatched | undefined
   if (typeof repair === 'function') {
-    lasting = await awaitHealing(clients)
+    unwatched = await endure(turn.event, clients)
     await cluster.aries('status')
     cluster.note('REPAIR')
     await repair()
   }
   await awaitRecovery(stage)
-  const unwatched = (1_000 * REPAIR_SECONDS) / STRETCH_MS - STRETCHES_MAX
+  const { harms: repeated, times = 0, isLasting = false } = unwatched ?? {}
   const harmed = Array.from(harms(), ([name, harm]) => {
-    const more = unwatched * (lasting?.get(name)?.outageSeconds ?? 0)
+    const more = times * (repeated?.get(name)?.outageSeconds ?? 0)
     return [name, { ...harm, outageSeconds: harm.outageSeconds + more }] as const
   }).filter(([, { outageSeconds, closed }]) => outageSeconds > 0 || closed > 0)
   const tookSeconds = Math.round((performance.now() - beganMs) / 1_000)
-  return { ...turn, isHealed: !lasting, tookSeconds, harm: Object.fromEntries(harmed) }
+  return { ...turn, isHealed: !isLasting, tookSeconds, harm: Object.fromEntries(harmed) }
 }
 
 /** Gives each play to `keep` as soon as it has ended. */

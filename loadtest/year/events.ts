@@ -106,12 +106,15 @@ export async function backUp(cluster: Cluster): Promise<void> {
   await cluster.store.run(primary, 'postgres', 'sh', '-c', dump)
 }
 
-/** Kills one of the processes that `pidsOf` finds. */
-function crash(pidsOf: (status: NodeStatusInfo[], cluster: Cluster) => number[]): Act {
+type Victims = (status: NodeStatusInfo[], cluster: Cluster) => number[]
+
+/** Kills one process of each kind. A cluster without a command has no copy and no relay. */
+function crash(...kinds: Victims[]): Act {
   return async (cluster, random) => {
     const output = await cluster.succeed('status', '--json')
     const { status } = JSON.parse(output) as { status: NodeStatusInfo[] }
-    process.kill(sample(random, pidsOf(status, cluster), 1)[0]!, 'SIGKILL')
+    const pids = kinds.flatMap((pidsOf) => sample(random, pidsOf(status, cluster), 1))
+    for (const pid of pids) process.kill(pid, 'SIGKILL')
     // Members need a moment to notice.
     await sleep(1_000)
   }
@@ -123,6 +126,9 @@ const children = (wanted: string) => (status: NodeStatusInfo[]) =>
   status.flatMap(({ processes }) =>
     processes.filter(({ role }) => role === wanted).map(({ pid }) => pid),
   )
+/** The groups of the copies, because the first process of a copy may be a shell. */
+const copies: Victims = (status) =>
+  status.flatMap(({ copies: own = [] }) => own.flatMap(({ pid }) => (pid === 0 ? [] : -pid)))
 
 export async function cutPower(cluster: Cluster, machine: string): Promise<Repair> {
   cluster.cutPower(machine)
@@ -179,8 +185,8 @@ export const EVENTS: Record<EventName, Event> = {
       keeper: crash((_, cluster) => WITH_FRONT.map((id) => cluster.unitOf(id).pid!)),
       front: crash(members('front')),
       node: crash(members('node')),
-      host: crash(children('host')),
-      pool: crash(children('pool')),
+      host: crash(children('host'), children('relay')),
+      pool: crash(children('pool'), copies),
     },
   },
   'power-cut': { cases: atMachines(['standby', 'monitor'], cutPower) },

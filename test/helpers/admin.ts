@@ -35,6 +35,7 @@ export interface NodeStatusInfo extends Fields {
   ready: boolean
   notes: string[]
   processes: ProcessInfo[]
+  copies?: { pid: number }[]
   certificateUntilMs?: number
 }
 
