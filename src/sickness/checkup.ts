@@ -342,6 +342,7 @@ export class Checkup {
       isNeeded: own.mustStay !== undefined || isNeeded(this.#self.id, peers),
       hasSickPeer: peers.some(({ sickness }) => sickness === 'sick'),
       passesProbes: partners.length === 0 || this.#probes.havePassed,
+      losesPackets: this.#paths.losesPackets,
     }
     if (this.#lateness.lags) this.#cutOffs.onOwnPause()
     const isHarmed = evidence.level === 'clear' && !situation.isExcused

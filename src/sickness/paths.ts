@@ -1,7 +1,7 @@
 /** Tells the bad paths to single nodes, which are only named, from a fault of the member's own network. */
 import type { Finding } from './compare.ts'
 import { LATE_MS_MIN } from './figures.ts'
-import { PARTNERS_MAX, type Probe, Probes, SLOW_ON_PATH_MIN } from './probes.ts'
+import { PARTNERS_MAX, type Probe, Probes, SLOW_ON_PATH_MIN, SLOWER_FACTOR } from './probes.ts'
 import type { Other } from './room.ts'
 
 /** The warning of a bad path outlasts its evidence by this time. */
@@ -10,8 +10,6 @@ const PATH_MS = 10_000
 const LASTING_MS = 5_000
 /** A node of which no member has brought news for so long is probably dead or stands still, although gossip may not say so yet. */
 const SILENT_MS = 4_000
-/** Between nodes, a probe must take this many times as long as the quickest probe on its path, which may just be long. */
-const SLOWER_FACTOR = 2
 
 /** Slow probes that do not come in a row must recur for this long. */
 const LOSSY_MS = 8_000
@@ -62,6 +60,10 @@ export class Paths {
   /** Whether recent probes to more than one machine were slow, which the bad link of one other machine does not explain. */
   get areSeveralSlow(): boolean {
     return new Set(this.#probes.slow.map(({ place }) => place)).size > 1
+  }
+
+  get losesPackets(): boolean {
+    return this.#probes.showLoss
   }
 
   /** Holds long before the path is named, and also if all paths are slow. */

@@ -10,6 +10,8 @@ const SLOW_SHARE_MIN = 1 / 4
 /** A member compares with so many other machines. Two bad paths may be a coincidence. */
 export const PARTNERS_MAX = 3
 export const SLOW_ON_PATH_MIN = 3
+/** A probe must take this many times as long as a quicker probe on its path, which may just be long. */
+export const SLOWER_FACTOR = 2
 const PASSED_MIN = 10
 /** Moves cannot get through if none of so many probes in a row has come back. */
 const LOST_IN_ROW = 4
@@ -82,6 +84,14 @@ export class Probes {
 
   get havePassed(): boolean {
     return this.#probes.length >= PASSED_MIN && !this.#probes.some(isSlow)
+  }
+
+  /** Whether the paths to several machines lose packets. On a path that is merely long, all probes are equally slow. */
+  get showLoss(): boolean {
+    const hasQuicker = ({ place, ms }: Probe): boolean =>
+      this.#probes.some((each) => each.place === place && SLOWER_FACTOR * each.ms <= ms)
+    const hit = this.slow.filter((probe) => isLost(probe) || hasQuicker(probe))
+    return new Set(hit.map(({ place }) => place)).size > 1
   }
 
   get areLost(): boolean {

@@ -49,6 +49,8 @@ export interface Situation {
   readonly hasSickPeer: boolean
   /** Whether its probes have passed for some time. */
   readonly passesProbes: boolean
+  /** Whether its probes show that its own network still loses packets. */
+  readonly losesPackets: boolean
 }
 
 export class Verdict {
@@ -135,7 +137,7 @@ export class Verdict {
     this.sickness = 'out'
   }
 
-  #pause({ passesProbes }: Situation, mustReturn: boolean, nowMs: number): void {
+  #pause({ passesProbes, losesPackets }: Situation, mustReturn: boolean, nowMs: number): void {
     if (mustReturn) {
       // A pause that is ended early has not shown whether it is long enough, so a relapse only repeats it.
       if (nowMs < this.untilMs) this.#pauseMs /= 2
@@ -144,8 +146,9 @@ export class Verdict {
       this.score = SICK_SCORE
       return
     }
-    // Probes can only prolong the pause, because a member that is merely far away never passes them.
-    if (nowMs < this.untilMs + (passesProbes ? 0 : this.#pauseMs)) return
+    // Probes can only prolong the pause, because a member that is merely far away never passes them. But it loses none.
+    const longerMs = losesPackets ? PAUSE_MS_MAX : passesProbes ? 0 : this.#pauseMs
+    if (nowMs < this.untilMs + longerMs) return
     this.sickness = 'returning'
     this.score = 0
     this.untilMs = nowMs + PROBATION_MS

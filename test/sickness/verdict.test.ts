@@ -9,6 +9,7 @@ const FREE: Situation = {
   isNeeded: false,
   hasSickPeer: false,
   passesProbes: true,
+  losesPackets: false,
 }
 
 function member() {
@@ -111,6 +112,16 @@ t.test('failing probes prolong a pause, and a cluster in need ends it', async (t
   t.equal(unprobed.lasts(GOOD, { passesProbes: false }), 120)
   t.equal(needed.pass(2, GOOD, { isNeeded: true }), 'out')
   t.equal(needed.pass(2, GOOD, { isNeeded: true }), 'sick')
+})
+
+t.test('lost packets prolong a pause by at most 32 minutes', async (t) => {
+  const lossy = { passesProbes: false, losesPackets: true }
+  const [broken, repaired, needed] = [member(), member(), member()]
+  for (const { pass } of [broken, repaired, needed]) pass(4, BAD)
+  t.equal(broken.lasts(GOOD, lossy), 60 + 32 * 60)
+  t.equal(repaired.pass(600, GOOD, lossy), 'out')
+  t.equal(repaired.pass(0.5, GOOD), 'returning')
+  t.equal(needed.pass(4, GOOD, { ...lossy, isNeeded: true }), 'sick')
 })
 
 t.test('a member that was needed after its whole pause has a relapse, too', async (t) => {

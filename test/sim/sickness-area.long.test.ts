@@ -4,6 +4,7 @@ import {
   healthyArea,
   hoursArea,
   runBadPath,
+  runLastingFault,
   runLossyOrders,
   runQuietSite,
   runRepair,
@@ -80,6 +81,21 @@ t.test('a node that is out does not excuse the late commits of another node', as
 
 t.test('a node that is repaired and undrained does not get sick from its old probes', async (t) => {
   t.same([1, 2, 3, 4, 5].filter(runRepair), [])
+})
+
+t.test('members whose link loses packets stay out until its repair', async (t) => {
+  for (const [kind, size] of [
+    ['mtu', 1],
+    ['flap', 2_000],
+  ] as const) {
+    const { probations, returnSeconds } = runLastingFault(1, kind, size)
+    t.equal(probations, 0, kind)
+    t.ok(returnSeconds <= 60, `${kind}: back after ${returnSeconds} s`)
+  }
+})
+
+t.test('members whose probes are equally slow may be far away, and get their tries', async (t) => {
+  t.equal(runLastingFault(1, 'delay', 200).probations, 6, 'three for the node and for the front')
 })
 
 t.test('a quiet node leaves at the second flap of its link, or soon after', async (t) => {

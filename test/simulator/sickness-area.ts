@@ -16,6 +16,7 @@ const FAULT_MS = 30_000
 const FAILOVER_MS = 4_000
 /** Long enough for a relapse, also if the probes prolong the first pause. */
 const LONG_FAULT_MS = 170_000
+const LASTING_FAULT_MS = 900_000
 /** The third pause, prolonged by probes that fail, and the probation. */
 const RETURN_MS_MAX = 610_000
 /** A fault that does less harm to clients, in outage seconds of the machine's share, need not be found. */
@@ -216,6 +217,22 @@ export function runSecondFault(seed: number): number {
   begin(run, second.machine, 'store-delay', 1_000)
   run.pass(FAULT_MS, () => second.checkup.sickness === 'out')
   return (run.clock.nowMs() - beganMs) / 1_000
+}
+
+/**
+ * One machine of three has the fault for a quarter of an hour. Returns the probations of its members in that time, and
+ * the seconds from the repair until they are well.
+ */
+export function runLastingFault(seed: number, kind: FaultKind, size: number) {
+  const run = new Run(new Draw(seededRandom(seed)), { ...SMALL_SITE, perSecond: 30 })
+  run.pass(WARM_MS)
+  const repair = begin(run, run.members.machines[0]!, kind, size)
+  run.pass(LASTING_FAULT_MS)
+  const probations = run.changes.filter(({ sickness }) => sickness === 'returning').length
+  repair()
+  const repairedMs = run.clock.nowMs()
+  run.pass(RETURN_MS_MAX, () => run.members.all.every(({ checkup }) => !checkup.sickness))
+  return { probations, returnSeconds: (run.clock.nowMs() - repairedMs) / 1_000 }
 }
 
 /** A node has left for its lossy link. An operator repairs the link, and undrains the node. Returns whether it gets sick again. */
