@@ -114,6 +114,7 @@ function crash(...kinds: Victims[]): Act {
     const output = await cluster.succeed('status', '--json')
     const { status } = JSON.parse(output) as { status: NodeStatusInfo[] }
     const pids = kinds.flatMap((pidsOf) => sample(random, pidsOf(status, cluster), 1))
+    if (pids.length === 0) throw new Error('no process is there to be killed')
     for (const pid of pids) process.kill(pid, 'SIGKILL')
     // Members need a moment to notice.
     await sleep(1_000)

@@ -26,6 +26,8 @@ const SUSPICIOUS_SCORE = 0.8
 const WORK_WEIGHT = 0.2
 /** The first work of a node is slow on any machine: its code is not compiled yet, and it has no connections. */
 const COLD_MS = 5_000
+const LOSS_WORDS =
+  'it stays out, because its probes to other machines are lost; check its network, and that no firewall drops TCP at the gossip ports'
 
 /** What the member knows of itself in this round. */
 export interface Condition {
@@ -216,6 +218,7 @@ export class Checkup {
     if (id !== this.#self.id) return this.#others.reasons.get(id)
     const { sickness, words } = this.#verdict
     if (sickness === undefined) return undefined
+    if (sickness === 'out' && this.#verdict.awaitsRepair) return `${words}; ${LOSS_WORDS}`
     const stays = sickness === 'sick' && this.#obstacle !== undefined
     return stays ? `${words}; it stays in service, because ${this.#obstacle}` : words
   }

@@ -86,12 +86,13 @@ export class Probes {
     return this.#probes.length >= PASSED_MIN && !this.#probes.some(isSlow)
   }
 
-  /** Whether the paths to several machines lose packets. On a path that is merely long, all probes are equally slow. */
+  /** Whether the paths to three machines lose packets, or to both. On a path that is merely long, all probes are equally slow. */
   get showLoss(): boolean {
     const hasQuicker = ({ place, ms }: Probe): boolean =>
       this.#probes.some((each) => each.place === place && SLOWER_FACTOR * each.ms <= ms)
     const hit = this.slow.filter((probe) => isLost(probe) || hasQuicker(probe))
-    return new Set(hit.map(({ place }) => place)).size > 1
+    const machines = (probes: Probe[]): number => new Set(probes.map(({ place }) => place)).size
+    return machines(hit) >= Math.max(2, Math.min(PARTNERS_MAX, machines(this.#probes)))
   }
 
   get areLost(): boolean {

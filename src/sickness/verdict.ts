@@ -61,6 +61,8 @@ export class Verdict {
   score = 0
   /** The end of the pause, or of the probation. */
   untilMs = 0
+  /** Whether only lost packets keep a member out. */
+  awaitsRepair = false
   #pauseMs = 0
   #returnedMs = Number.NEGATIVE_INFINITY
   #neededSinceMs: number | undefined
@@ -134,10 +136,12 @@ export class Verdict {
     this.#pauseMs = isRelapse ? Math.min(PAUSE_MS_MAX, 2 * this.#pauseMs) : FIRST_PAUSE_MS
     this.untilMs = nowMs + this.#pauseMs
     this.#neededSinceMs = undefined
+    this.awaitsRepair = false
     this.sickness = 'out'
   }
 
-  #pause({ passesProbes, losesPackets }: Situation, mustReturn: boolean, nowMs: number): void {
+  #pause(situation: Situation, mustReturn: boolean, nowMs: number): void {
+    this.awaitsRepair = false
     if (mustReturn) {
       // A pause that is ended early has not shown whether it is long enough, so a relapse only repeats it.
       if (nowMs < this.untilMs) this.#pauseMs /= 2
@@ -146,9 +150,12 @@ export class Verdict {
       this.score = SICK_SCORE
       return
     }
-    // Probes can only prolong the pause, because a member that is merely far away never passes them. But it loses none.
-    const longerMs = losesPackets ? PAUSE_MS_MAX : passesProbes ? 0 : this.#pauseMs
-    if (nowMs < this.untilMs + longerMs) return
+    // Probes can only prolong the pause, because a member that is merely far away never passes them.
+    if (nowMs < this.untilMs + (situation.passesProbes ? 0 : this.#pauseMs)) return
+    // A probation would only show clients what the probes have shown. But a sick peer may need this member's return.
+    this.awaitsRepair =
+      situation.losesPackets && !situation.hasSickPeer && nowMs < this.untilMs + PAUSE_MS_MAX
+    if (this.awaitsRepair) return
     this.sickness = 'returning'
     this.score = 0
     this.untilMs = nowMs + PROBATION_MS

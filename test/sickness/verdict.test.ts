@@ -121,7 +121,7 @@ t.test('lost packets prolong a pause by at most 32 minutes', async (t) => {
   t.equal(broken.lasts(GOOD, lossy), 60 + 32 * 60)
   t.equal(repaired.pass(600, GOOD, lossy), 'out')
   t.equal(repaired.pass(0.5, GOOD), 'returning')
-  t.equal(needed.pass(4, GOOD, { ...lossy, isNeeded: true }), 'sick')
+  t.equal(needed.lasts(GOOD, { ...lossy, hasSickPeer: true }), 120, 'a sick peer waits no longer')
 })
 
 t.test('a member that was needed after its whole pause has a relapse, too', async (t) => {

@@ -88,8 +88,9 @@ t.test('members whose link loses packets stay out until its repair', async (t) =
     ['mtu', 1],
     ['flap', 2_000],
   ] as const) {
-    const { probations, returnSeconds } = runLastingFault(1, kind, size)
+    const { probations, reason, returnSeconds } = runLastingFault(1, kind, size)
     t.equal(probations, 0, kind)
+    t.match(reason, /; it stays out, because its probes to other machines are lost/, kind)
     t.ok(returnSeconds <= 60, `${kind}: back after ${returnSeconds} s`)
   }
 })

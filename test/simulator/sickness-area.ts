@@ -220,8 +220,8 @@ export function runSecondFault(seed: number): number {
 }
 
 /**
- * One machine of three has the fault for a quarter of an hour. Returns the probations of its members in that time, and
- * the seconds from the repair until they are well.
+ * One machine of three has the fault for a quarter of an hour. Returns the probations of its members in that time, what
+ * its node says at the end, and the seconds from the repair until they are well.
  */
 export function runLastingFault(seed: number, kind: FaultKind, size: number) {
   const run = new Run(new Draw(seededRandom(seed)), { ...SMALL_SITE, perSecond: 30 })
@@ -229,10 +229,12 @@ export function runLastingFault(seed: number, kind: FaultKind, size: number) {
   const repair = begin(run, run.members.machines[0]!, kind, size)
   run.pass(LASTING_FAULT_MS)
   const probations = run.changes.filter(({ sickness }) => sickness === 'returning').length
+  const { id, checkup: own } = run.members.nodes[0]!
+  const reason = own.reasonOf(id)
   repair()
   const repairedMs = run.clock.nowMs()
   run.pass(RETURN_MS_MAX, () => run.members.all.every(({ checkup }) => !checkup.sickness))
-  return { probations, returnSeconds: (run.clock.nowMs() - repairedMs) / 1_000 }
+  return { probations, reason, returnSeconds: (run.clock.nowMs() - repairedMs) / 1_000 }
 }
 
 /** A node has left for its lossy link. An operator repairs the link, and undrains the node. Returns whether it gets sick again. */
