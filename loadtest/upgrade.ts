@@ -3,7 +3,8 @@
  * `npm ci`) to this one, back, and here again, as operators do it: the installed files or the link to them change, then
  * `aries restart` runs. No request may fail and no write may be lost. A WebSocket may only close when its front is
  * replaced, with 1012. Then it uses what the earlier release does not know. If this user may make a network, the members
- * are not on loopback, so that they encrypt their connections when all of them can.
+ * are not on loopback, so that they encrypt their connections when all of them can. With `--pushed`, they run a release
+ * that the earlier `aries` has pushed, and are rolled back to another such release at the end.
  */
 import { execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -37,6 +38,7 @@ import {
 import { freePorts } from '../test/helpers/ports.ts'
 import { startPostgres } from '../test/helpers/postgres.ts'
 import { until } from '../test/helpers/until.ts'
+import { writeFiles } from '../test/helpers/write-files.ts'
 import { wholeNumber } from './options.ts'
 import { progress } from './report.ts'
 
@@ -47,7 +49,9 @@ const NODES = ['n1', 'n2'] as const
 const KEYS = 20
 const PER_SECOND = 100
 const FRONT_REPLACED = 1012
-const RESTART_TIMEOUT_MS = 120_000
+const COMMAND_TIMEOUT_MS = 120_000
+const NAME_FILE = 'public/name.txt'
+const KEY = 'the key of an upgraded cluster'
 
 const COUNTER = `import { Worker } from 'aries'
 
@@ -62,6 +66,8 @@ export default class Counter extends Worker<{ value: number }> {
     ws.send(data)
   }
 }
+`
+const GREETING = `export default () => new Response('hello')
 `
 /** Uses what only this release knows. */
 const ROOM = `import { Worker } from 'aries'
@@ -87,27 +93,38 @@ interface Options {
   readonly to: string
   readonly inPlace?: true
   readonly patient?: true
+  readonly pushed?: true
   readonly edition?: number
   readonly store: 'sqlite' | 'postgres'
 }
 
 /** A project with a copy of a release, or a link to one. */
 class Project {
-  readonly #folder = mkdtempSync(join(tmpdir(), 'aries-upgrade-'))
-  readonly #link = join(this.#folder, 'node_modules', 'aries')
-  readonly #routes: object[] = [{ path: '/counter/:key', worker: './counter.ts' }]
+  readonly #root = mkdtempSync(join(tmpdir(), 'aries-upgrade-'))
+  readonly #folder = join(this.#root, 'project')
+  readonly #link = join(this.#root, 'node_modules', 'aries')
+  readonly #routes: object[] = [
+    { path: '/counter/:key', worker: './counter.ts' },
+    { path: '/greeting', task: './greeting.ts' },
+    { path: '/public/*', files: './public' },
+  ]
+  readonly #env = { ...process.env, ARIES_CLUSTER_KEY: KEY }
   readonly #store: string
   readonly #ports: readonly number[]
   readonly #options: Options
 
   constructor(store: string | undefined, ports: readonly number[], options: Options) {
     this.#options = options
-    this.#store = store ?? `sqlite:${join(this.#folder, 'aries.db')}`
+    this.#store = store ?? `sqlite:${join(this.#root, 'aries.db')}`
     this.#ports = ports
-    mkdirSync(join(this.#folder, 'node_modules'))
-    writeFileSync(join(this.#folder, 'package.json'), '{ "type": "module" }')
-    writeFileSync(join(this.#folder, 'counter.ts'), COUNTER)
-    writeFileSync(join(this.#folder, 'room.ts'), ROOM)
+    mkdirSync(join(this.#root, 'node_modules'))
+    writeFiles(this.#folder, {
+      'package.json': '{ "type": "module" }',
+      'counter.ts': COUNTER,
+      'greeting.ts': GREETING,
+      'room.ts': ROOM,
+      [NAME_FILE]: 'first',
+    })
     const members = ['f1', ...NODES].map((id, i) => {
       const [gossip, data, admin] = this.#ports.slice(1 + 3 * i)
       const hosts = { host: HOST, adminHost: '127.0.0.1' }
@@ -122,9 +139,21 @@ class Project {
     return `127.0.0.1:${this.#ports[0]}`
   }
 
-  addRoom(): void {
+  async addRoom(): Promise<void> {
     this.#routes.push({ path: '/room/:key', worker: './room.ts' })
     this.#configure()
+    if (this.#options.pushed) await this.push('with a room')
+  }
+
+  /** Pushes a release that serves this name. */
+  async push(name: string): Promise<void> {
+    writeFiles(this.#folder, { [NAME_FILE]: name, 'counter.ts': `${COUNTER}// ${name}\n` })
+    await this.aries('push', '--trial', '0')
+  }
+
+  async expectName(name: string): Promise<void> {
+    const served = await (await fetch(`http://${this.address}/${NAME_FILE}`)).text()
+    if (served !== name) throw new Error(`the cluster serves "${served}" in place of "${name}"`)
   }
 
   install(release: string): void {
@@ -146,18 +175,29 @@ class Project {
   }
 
   start(role: 'front' | 'node', id: string) {
-    const args = this.command(role, '--id', id, '--config', join(this.#folder, 'aries.yaml'))
-    const child = spawn(process.execPath, args, { cwd: this.#folder, stdio: 'ignore' })
+    const cwd = this.#options.pushed ? this.#setUpMachine(id) : this.#folder
+    const args = this.command(role, '--id', id, '--config', join(cwd, 'aries.yaml'))
+    const child = spawn(process.execPath, args, { cwd, env: this.#env, stdio: 'ignore' })
     leash(child)
     return child
   }
 
-  async restart(): Promise<void> {
-    const admin = `127.0.0.1:${this.#ports[3]}`
-    const args = this.command('restart', ...NODES, 'f1', '--admin', admin)
-    const options = { cwd: this.#folder, timeout: RESTART_TIMEOUT_MS }
-    const { stdout } = await promisify(execFile)(process.execPath, args, options)
+  async aries(...args: readonly string[]): Promise<void> {
+    const options = { cwd: this.#folder, env: this.#env, timeout: COMMAND_TIMEOUT_MS }
+    const { stdout } = await promisify(execFile)(process.execPath, this.command(...args), options)
     progress(stdout.trim())
+  }
+
+  restart(): Promise<void> {
+    return this.aries('restart', ...NODES, 'f1', '--admin', `127.0.0.1:${this.#ports[3]}`)
+  }
+
+  async areAllUp(): Promise<boolean> {
+    const ports = ['f1', ...NODES].map((_, i) => this.#ports[3 + 3 * i])
+    const answers = await Promise.all(
+      ports.map((port) => fetch(`http://127.0.0.1:${port}/healthz`)),
+    )
+    return answers.every(({ ok }) => ok)
   }
 
   async members(): Promise<readonly NodeStatusInfo[]> {
@@ -166,14 +206,24 @@ class Project {
   }
 
   remove(): void {
-    rmSync(this.#folder, { recursive: true, force: true })
+    rmSync(this.#root, { recursive: true, force: true })
+  }
+
+  /** Returns the folder of the machine's configuration. */
+  #setUpMachine(id: string): string {
+    const folder = join(this.#root, id, 'etc')
+    writeFiles(folder, {
+      'aries.yaml': JSON.stringify({ key: KEY, releases: { folder: '../var' } }),
+      'cluster.yaml': readFileSync(join(this.#folder, 'cluster.yaml')),
+    })
+    return folder
   }
 
   #configure(): void {
     const config = {
       edition: this.#options.edition,
       map: './cluster.yaml',
-      key: 'the key of an upgraded cluster',
+      key: this.#options.pushed ? undefined : KEY,
       store: this.#store,
       listeners: [{ http: this.address }],
       routes: this.#routes,
@@ -183,7 +233,7 @@ class Project {
   }
 }
 
-/** Counts in all workers and talks over one WebSocket with each. */
+/** Counts in all workers, talks over one WebSocket with each, and asks for the task and the file. */
 class Traffic {
   readonly faults: string[] = []
   readonly #client: Client
@@ -253,6 +303,10 @@ class Traffic {
       const { status, body } = await this.#client.send('POST', `/counter/k${key}`)
       if (status === 200) this.#counts[key]!++
       else this.faults.push(`${status} ${body}`)
+      for (const path of key === 0 ? ['/greeting', `/${NAME_FILE}`] : []) {
+        const other = await this.#client.send('GET', path)
+        if (other.status !== 200) this.faults.push(`${path}: ${other.status} ${other.body}`)
+      }
     } catch (error) {
       this.faults.push(String(error))
     }
@@ -261,7 +315,7 @@ class Traffic {
 
 /** A durable session, a named alarm and a deletion. */
 async function useNewFeatures(project: Project): Promise<void> {
-  project.addRoom()
+  await project.addRoom()
   const url = `http://${project.address}/room/a`
   await until('the new route is there', async () => (await fetch(url)).ok)
   const socket = new WebSocket(url.replace('http', 'ws'))
@@ -288,6 +342,10 @@ async function main(options: Options): Promise<void> {
   const members = [project.start('front', 'f1'), ...NODES.map((id) => project.start('node', id))]
   const traffic = new Traffic(project.address)
   try {
+    if (options.pushed) {
+      await until('the machines wait for a push', () => project.areAllUp())
+      for (const name of ['first', 'second']) await project.push(name)
+    }
     const url = `http://${project.address}/counter/first`
     await until('the cluster serves', async () => {
       const members = await project.members()
@@ -306,6 +364,11 @@ async function main(options: Options): Promise<void> {
         `${traffic.sent} requests, ${traffic.faults.length} faults, links: ${links.join(', ')}`,
       )
       for (const fault of traffic.faults.slice(0, 5)) progress(fault)
+    }
+    if (options.pushed) {
+      await project.expectName('second')
+      await project.aries('rollback')
+      await project.expectName('first')
     }
     await traffic.stop()
     progress('using what is new')
@@ -327,6 +390,7 @@ const options = new Command('upgrade')
   .option('--to <folder>', 'checkout of the later release', HERE)
   .option('--in-place', 'replace the files as `npm install` does, instead of switching a link')
   .option('--patient', 'use long time limits, for a busy machine')
+  .option('--pushed', 'run pushed releases, with a folder for each member')
   .option('--edition <n>', 'the edition of the configuration', wholeNumber)
   .addOption(new Option('--store <name>').choices(['sqlite', 'postgres']).default('sqlite'))
   .parse()

@@ -95,8 +95,14 @@ export async function promiseUnits(): Promise<Check[]> {
       name: `upgrade in place${suffix}`,
       builds: [last, today],
       reads: ['benchmarks'] as const,
-      run: (t: Test) => checkUpgrade(t, last, today, edition),
+      run: (t: Test) => checkUpgrade(t, last, today, { edition }),
     })),
+    {
+      name: 'upgrade of pushed releases',
+      builds: [last, today],
+      reads: ['benchmarks'],
+      run: (t) => checkUpgrade(t, last, today, { edition: 2, isPushed: true }),
+    },
     { name: 'names', reads: ['manual'], run: (t) => checkNames(t, releases, today) },
     { name: `${last.version} assertions`, reads: ['tests'], run: (t) => checkContract(t, last) },
     {

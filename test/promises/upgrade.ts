@@ -8,10 +8,11 @@ export async function checkUpgrade(
   t: Test,
   release: Release,
   today: Build,
-  edition: number | undefined,
+  { edition, isPushed = false }: { edition: number | undefined; isPushed?: boolean },
 ): Promise<void> {
   const args = ['--beside', release.folder, '--to', today.folder, '--in-place', '--patient']
   if (edition !== undefined) args.push('--edition', `${edition}`)
+  if (isPushed) args.push('--pushed')
   // In production, the warm-up delays each handover, and sets flags of V8. It takes long, so only one upgrade has it.
   const env = { ...process.env, ARIES_WARM_UP: edition === undefined ? undefined : 'off' }
   const running = run(process.execPath, [join(ROOT, 'loadtest/upgrade.ts'), ...args], { env })
