@@ -5,7 +5,6 @@ import {
   cellOf,
   type Play,
   PROGRAM_NAMES,
-  type ProgramName,
   plannedFailuresOf,
   tableOf,
   titleOf,
@@ -14,16 +13,10 @@ import {
 import { figuresTable } from '../../reference/pages/markdown.ts'
 import { originsOf, type Published, Results } from './published.ts'
 
-/** The year of 0.8.0 does not list its programs, and had no `command`. */
-export function programsOf({ setup }: Published<Play>): ProgramName[] {
-  const listed = setup?.['programs']?.split(',') as ProgramName[] | undefined
-  return listed ?? PROGRAM_NAMES.filter((name) => name !== 'command')
-}
-
 /** `year.json`, which needs all columns, and a play of each row that counts. */
 export function wholeYear(folder: string): Published<Play> {
   const report = new Results<Play>(folder, 'year').reports.find(({ file }) => file === 'year.json')
-  const { programs = PROGRAM_NAMES.join(), cases } = report?.setup ?? {}
+  const { programs, cases } = report?.setup ?? {}
   const hasAll = programs === PROGRAM_NAMES.join() && cases === undefined
   if (report && hasAll && unplayedOf(report.rows).length === 0) return report
   throw new Error(
@@ -34,7 +27,6 @@ export function wholeYear(folder: string): Published<Play> {
 /** Several runs may have filled the file, so its last command says too little. */
 export function originOfYear(report: Published<Play>): string {
   const { rows, rounds, setup = {} } = report
-  if (setup['programs'] === undefined) return originsOf([report])
   const { seed, missing, earlierFaults } = setup
   const origins = Map.groupBy(rows, ({ commit, cpu }) => `at commit \`${commit}\` on ${cpu}`)
   const unaudited = rows.filter(({ isAudited }) => !isAudited).length
@@ -69,19 +61,18 @@ function storePart(folder: string): string[] {
 
 export function yearParts(folder: string): Record<string, string[]> {
   const report = wholeYear(folder)
-  const programs = programsOf(report)
   const drawn = report.rows
     .filter((play) => play.drawn !== '')
     .toSorted((a, b) => titleOf(a).localeCompare(titleOf(b)))
     .map(({ isHealed, harm, ...play }) => [
       `${titleOf(play)}${isHealed ? '' : ' (**does not heal**)'}`,
-      ...programs.map((name) => (harm[name] ? cellOf(harm[name]) : '0')),
+      ...PROGRAM_NAMES.map((name) => (harm[name] ? cellOf(harm[name]) : '0')),
     ])
   const failures = report.rows.flatMap(plannedFailuresOf).map((failure) => `- ${failure}`)
   return {
     planned: [failures.join('\n') || 'None.'],
-    year: [figuresTable(tableOf(report.rows, programs)), originOfYear(report)],
+    year: [figuresTable(tableOf(report.rows)), originOfYear(report)],
     store: storePart(folder),
-    drawn: [figuresTable([['event', ...programs], ...drawn])],
+    drawn: [figuresTable([['event', ...PROGRAM_NAMES], ...drawn])],
   }
 }
