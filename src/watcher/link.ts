@@ -27,12 +27,18 @@ export interface Verdict {
   /** Many pings of the last seconds were lost or late. */
   readonly isBad: boolean
   /** No large ping has been answered for seconds. */
-  readonly isSilent?: boolean
+  readonly isSilent: boolean
   /** The server is reached, but not by pings. */
-  readonly isBlocked?: boolean
+  readonly isBlocked: boolean
 }
 
-export const UNMEASURED: Verdict = { isGood: false, isSuspect: false, isBad: false }
+export const UNMEASURED: Verdict = {
+  isGood: false,
+  isSuspect: false,
+  isBad: false,
+  isSilent: false,
+  isBlocked: false,
+}
 
 export class Link {
   readonly #startMs: number
@@ -79,6 +85,7 @@ export class Link {
         isPaused || (missesWithin(RECENT_MS) > 0 && missesWithin(BAD_WINDOW_MS) >= BAD_MISSES / 2),
       isSilent: silentMs >= SILENT_MS,
       isBad: silentMs >= DOWN_MS || missesWithin(BAD_WINDOW_MS) >= BAD_MISSES,
+      isBlocked: false,
     }
   }
 }

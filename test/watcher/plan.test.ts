@@ -124,7 +124,7 @@ t.test('wants more than one late write from a bad link that was harmless', async
 })
 
 t.test('excuses servers while both links look bad, except one that alone is silent', async (t) => {
-  const lossy = { isGood: false, isSuspect: true, isBad: true }
+  const lossy = { ...UNMEASURED, isSuspect: true, isBad: true }
   const [silent, fine] = [{ ...lossy, isSilent: true }, UNMEASURED]
   const excusedOf = (...links: Verdict[]): number[] => {
     const common = { role: null, isHeld: false, isProven: true, test: LATE_WRITES }
