@@ -101,7 +101,8 @@ export class Cluster {
       const args = id === machine ? ['front', '--id', id, '--supervise'] : ['node', '--id', id]
       const command = [...this.machines.on(this.indexOf(id)), process.execPath, MAIN, ...args]
       const logFile = join(this.#folder, `${id}.log`)
-      const unit = new Unit({ command, cwd: join(root, 'var'), env, logFile })
+      const file = id === machine ? 'aries-front@.service' : 'aries-node@.service'
+      const unit = new Unit({ file, command, cwd: join(root, 'var'), env, logFile })
       this.#units.set(id, unit)
       unit.start()
     }

@@ -190,6 +190,7 @@ export class ManagedStore {
   #startWatcher(): void {
     const { pid } = this.#managers.get(FIRST.monitor)!
     this.#watcher = new Unit({
+      file: 'postgres/aries-postgres-watcher.service',
       command: ['sh', '-c', BESIDE_MANAGER, `${pid}`, process.execPath, MAIN, 'watch-postgres'],
       cwd: '/',
       env: { PATH, HOME: join(this.#folder, FIRST.monitor) },

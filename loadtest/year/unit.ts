@@ -1,14 +1,23 @@
 /** Runs a program as systemd runs the shipped units: `Restart=on-failure`, `RestartSec=1` and `KillMode=mixed`. */
 import { type ChildProcess, spawn } from 'node:child_process'
-import { closeSync, openSync } from 'node:fs'
+import { closeSync, openSync, readFileSync } from 'node:fs'
+import { join } from 'node:path'
 import { exitOf, signalTree } from '../../test/helpers/exit.ts'
 import { leash } from '../../test/helpers/leash.ts'
 
 const RESTART_MS = 1_000
-/** That of a node. */
-const STOP_TIMEOUT_MS = 675_000
+/** The default of systemd. */
+const STOP_TIMEOUT_SECONDS = 90
+
+/** The `TimeoutStopSec` of a unit file in `config/deploy/`. */
+export function stopTimeoutMsOf(file: string): number {
+  const unit = readFileSync(join(import.meta.dirname, '../../config/deploy', file), 'utf8')
+  return 1_000 * Number(/^TimeoutStopSec=(.*)$/m.exec(unit)?.[1] ?? STOP_TIMEOUT_SECONDS)
+}
 
 export interface UnitInit {
+  /** The shipped unit file, relative to `config/deploy/`. */
+  readonly file: string
   readonly command: readonly string[]
   readonly cwd: string
   readonly env: NodeJS.ProcessEnv
@@ -49,7 +58,7 @@ export class Unit {
   async stop(): Promise<void> {
     const child = this.#letGo()
     if (!child?.kill('SIGTERM')) return
-    const timer = setTimeout(() => killGroup(child.pid!), STOP_TIMEOUT_MS)
+    const timer = setTimeout(() => killGroup(child.pid!), stopTimeoutMsOf(this.#init.file))
     await exitOf(child)
     clearTimeout(timer)
   }

@@ -6,6 +6,7 @@ import { talking } from '../../loadtest/year/connections.ts'
 import { deal, missingOf, resume, type Turn } from '../../loadtest/year/deck.ts'
 import { readFigures, setupOf, writeFigures } from '../../loadtest/year/figures.ts'
 import { Meter } from '../../loadtest/year/meter.ts'
+import { stopTimeoutMsOf } from '../../loadtest/year/unit.ts'
 import {
   type Play,
   PROGRAM_NAMES,
@@ -167,3 +168,15 @@ t.test('a message that only its sender gets is harm in a room', async (t) => {
   await work
   t.strictSame(meter.harm, harm(1, 1))
 })
+
+t.test(
+  'a front, a node and the watcher get the time to stop that systemd gives them',
+  async (t) => {
+    const files = [
+      'aries-front@.service',
+      'aries-node@.service',
+      'postgres/aries-postgres-watcher.service',
+    ]
+    t.strictSame(files.map(stopTimeoutMsOf), [345_000, 675_000, 90_000])
+  },
+)
