@@ -1,5 +1,6 @@
 /** A Debian that boots with systemd in `systemd-nspawn`. It has a root file system and a network of its own. */
 import { type ChildProcess, execFile, execFileSync, spawn, spawnSync } from 'node:child_process'
+import { hash } from 'node:crypto'
 import { once } from 'node:events'
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -9,9 +10,11 @@ import { signalTree } from '../helpers/exit.ts'
 import { leash } from '../helpers/leash.ts'
 import { until } from '../helpers/until.ts'
 
+const CONTROL = readFileSync(join(import.meta.dirname, '../../packaging/debian/control'), 'utf8')
+/** `apt-get` installs these packages with Aries, and a Debian without a network cannot fetch them. */
+const RECOMMENDED = /^Recommends: (.*)$/m.exec(CONTROL)![1]!.replaceAll(',', '')
 const PACKAGES = {
-  bookworm: 'logrotate needrestart sudo curl bash-completion zsh',
-  'bookworm-nftables': 'nftables',
+  bookworm: `${RECOMMENDED} needrestart sudo curl bash-completion zsh`,
   'bookworm-postgres':
     'postgresql-15 pg-auto-failover-cli postgresql-15-auto-failover iputils-ping',
 }
@@ -34,13 +37,13 @@ export function whyNoDebian(): string | undefined {
     : undefined
 }
 
-/** Returns the root file system of the image. It is made once, and kept for later runs. */
+/** Returns the root file system of the image. It is made once, and kept for later runs with the same packages. */
 export function prepareImage(image: keyof typeof PACKAGES): string {
-  const root = join(tmpdir(), `aries-debian-${image}`)
+  const packages = `${PACKAGES_OF_ALL} ${PACKAGES[image]}`.replaceAll(' ', ',')
+  const root = join(tmpdir(), `aries-debian-${image}-${hash('sha1', packages).slice(0, 8)}`)
   if (existsSync(root)) return root
   const draft = mkdtempSync(`${root}-`)
   try {
-    const packages = `${PACKAGES_OF_ALL} ${PACKAGES[image]}`.replaceAll(' ', ',')
     const options = ['--variant=minbase', `--include=${packages}`]
     execFileSync('debootstrap', [...options, 'bookworm', join(draft, 'root')])
     renameSync(join(draft, 'root'), root)

@@ -24,7 +24,7 @@ const work = mkdtempSync(join(tmpdir(), 'aries-passing-test-'))
 process.on('exit', () => rmSync(work, { recursive: true, force: true }))
 if (!canMakeMachines()) {
   // The network of the test has no way to any packages.
-  prepareImage('bookworm-nftables')
+  prepareImage('bookworm')
   if (process.argv[2] === undefined) {
     const args = [join(import.meta.dirname, '../../packaging/main.ts'), '--arch', process.arch]
     execFileSync(process.execPath, [...args, '--out', work], { stdio: ['ignore', 2, 2] })
@@ -36,7 +36,7 @@ if (!canMakeMachines()) {
 const machines = await Machines.start(2)
 const fronts = [0, 1].map((i) => {
   const mounts = { '/opt': resolve(process.argv[2]!) }
-  const init = { image: 'bookworm-nftables', networkOfPid: machines.pidOf(i), mounts } as const
+  const init = { networkOfPid: machines.pidOf(i), mounts }
   return {
     id: `f${i + 1}`,
     host: machines.address(i),
