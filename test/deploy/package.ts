@@ -247,5 +247,6 @@ await step('purging keeps only the data and the files that the operator added', 
   t.match(await debian.run('apt-get purge --yes aries'), 'stays in /var/lib/aries')
   t.equal(await debian.run('echo $(ls /etc/aries)'), 'cluster.yaml counter.ts site.key site.pem')
   const left = await debian.run('find /etc /usr /var/{cache,lib,log} -name "aries*" | sort')
-  t.strictSame(left.split('\n'), ['/etc/aries', '/var/lib/aries', '/var/lib/aries/aries.db'])
+  const store = ['/var/lib/aries/aries.db', '/var/lib/aries/aries.db-lock']
+  t.strictSame(left.split('\n'), ['/etc/aries', '/var/lib/aries', ...store])
 })
