@@ -54,15 +54,15 @@ t.test('an answer that is lost after the work was done', async (t) => {
   const proxy = await startProxy(t)
   const store = await storeOf(t, proxy.url)
   const { node, id } = await ownedWorker(store)
-  proxy.loseNextAnswer()
+  proxy.loseNextAnswer('aries-commit')
   t.same(await store.commit(node, 1, [turn(id, 1, 1, { v: '1' })]), ['ok'], 'found to be done')
   t.match(await store.load(id), { seq: 1 })
-  proxy.loseNextAnswer()
+  proxy.loseNextAnswer('aries-claim')
   const claim = store.claim(claimOf(id, 1, node, 1))
   await t.rejects(claim, { code: 'ARIES_E_STORE', message: /\bclaim\b/ })
   t.match(await store.owner(id), { epoch: 2 })
   await store.evict(node, 1)
-  proxy.loseNextAnswer()
+  proxy.loseNextAnswer('aries-commit')
   const late = store.commit(node, 1, [turn(id, 2, 2, { v: '2' })])
   await t.rejects(late, { code: 'ARIES_E_STORE', message: /\bcommit\b/ }, 'not known')
 })
@@ -169,7 +169,8 @@ t.test('a standby is not taken for the store', async () => {
 /** Passes bytes between the store and the server; may cut the connection instead of an answer. */
 async function startProxy(t: { teardown(end: () => void): void }): Promise<{
   url: string
-  loseNextAnswer(): void
+  /** Takes the name of a statement, because the store also asks the server by itself. */
+  loseNextAnswer(statement: string): void
   /** The server runs the next commits, but the proxy reports an error of its own and keeps the connection. */
   replaceAnswers(count: number): void
   /** Cuts all connections, and answers new ones as PgBouncer does when its server is away; resolves then. */
@@ -179,7 +180,7 @@ async function startProxy(t: { teardown(end: () => void): void }): Promise<{
   readonly parameters: readonly string[]
 }> {
   const target = new URL(postgres.url)
-  let lose = false
+  let toLose: string | undefined
   let toReplace = 0
   let refusalCode = ''
   let refuse: (() => void) | undefined
@@ -206,15 +207,19 @@ async function startProxy(t: { teardown(end: () => void): void }): Promise<{
       })
     }
     client.pipe(upstream)
+    let isLost = false
     let isReplaced = false
     client.on('data', (packet) => {
+      if (toLose !== undefined && packet.includes(toLose)) {
+        isLost = true
+        toLose = undefined
+      }
       isReplaced = packet.includes('aries-commit') && toReplace-- > 0
     })
     upstream.on('data', (answer) => {
-      if (lose) client.destroy()
+      if (isLost) client.destroy()
       else if (isReplaced) client.write(Buffer.concat([poolerError('XX000'), READY]))
       else client.write(answer)
-      lose = false
     })
   }).listen(0, '127.0.0.1')
   await once(server, 'listening')
@@ -223,8 +228,8 @@ async function startProxy(t: { teardown(end: () => void): void }): Promise<{
   url.port = String((server.address() as AddressInfo).port)
   return {
     url: url.href,
-    loseNextAnswer() {
-      lose = true
+    loseNextAnswer(statement) {
+      toLose = statement
     },
     replaceAnswers(count) {
       toReplace = count
