@@ -211,10 +211,17 @@ const TODAYS_BUILD: Patch = [
   "cpSync(join(realpathSync(join(ROOT, 'src/cli/bin.js')), '../../..', path), own(path),",
 ]
 
+/** The test of PostgreSQL's set-up reads an older script from git. The copy of a release has no history, but this checkout has. */
+const TODAYS_HISTORY: Patch = [
+  "set-up.sh'],\n  { cwd: import.meta.dirname,",
+  `set-up.sh'],\n  { cwd: ${JSON.stringify(import.meta.dirname)},`,
+]
+
 export const PATCHES: readonly Patch[] = [
   ...REWORDED,
   ...RACE_FIXES,
   NO_WARM_UP,
   CODE_FIRST,
   TODAYS_BUILD,
+  TODAYS_HISTORY,
 ]
