@@ -3,6 +3,7 @@ import { chmodSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import t from 'tap'
+import { stopTimeoutMsOf } from '../../loadtest/year/unit.ts'
 import { startAries } from '../helpers/aries.ts'
 import { TestCluster } from '../helpers/cluster.ts'
 import { configFolder } from '../helpers/config-folder.ts'
@@ -16,11 +17,6 @@ const UNITS = ['aries-front@.service', 'aries-node@.service']
 
 function hasTool(name: string, version = '--version'): boolean {
   return spawnSync(name, [version]).status === 0
-}
-
-/** The value of a setting that a unit has once. */
-function setting(unit: string, name: string): string | undefined {
-  return new RegExp(`^${name}=(.*)$`, 'm').exec(readFileSync(join(DEPLOY, unit), 'utf8'))?.[1]
 }
 
 t.test(
@@ -58,7 +54,7 @@ t.test('at a shutdown, members stop before the database of their machine', async
 
 t.test('members have the time to finish their requests', async (t) => {
   for (const role of ['front', 'node'] as const) {
-    const stopMs = Number(setting(`aries-${role}@.service`, 'TimeoutStopSec')) * 1_000
+    const stopMs = stopTimeoutMsOf(`aries-${role}@.service`)
     t.ok(stopMs >= STOP_MS[role], `${role}: ${stopMs} ms`)
   }
 })
