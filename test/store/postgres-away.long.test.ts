@@ -67,6 +67,19 @@ t.test('an answer that is lost after the work was done', async (t) => {
   await t.rejects(late, { code: 'ARIES_E_STORE', message: /\bcommit\b/ }, 'not known')
 })
 
+t.test('four connections stay open when they are idle, and further ones close', async (t) => {
+  const parameters = 'application_name=idle&connections=6&connect_timeout=60'
+  const store = await storeOf(t, `${postgres.url}?${parameters}`)
+  const admin = await adminOf(t, postgres)
+  const count = async (): Promise<number> =>
+    (await admin.query("SELECT FROM pg_stat_activity WHERE application_name = 'idle'")).rows.length
+  await Promise.all(Array.from({ length: 6 }, () => store.nodes()))
+  t.ok((await count()) > 4)
+  await until('the idle connections have closed', async () => (await count()) <= 4)
+  await store.nodes()
+  t.equal(await count(), 4)
+})
+
 t.test('a pooler that does not reach the server is asked again', async (t) => {
   const proxy = await startProxy(t)
   const store = await storeOf(t, proxy.url)

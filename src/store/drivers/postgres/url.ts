@@ -5,15 +5,20 @@ import type { ConnectionOptions } from 'node:tls'
 import { suggest } from '../../../base/suggest.ts'
 import { decodeText } from '../../../base/text.ts'
 
-/** Connections that stay open while idle, so that a failover finds them ready in every process. */
-export const CONNECTIONS_KEPT = 3
+/** Connections that every process opens at its start, so that a failover finds them ready. */
+export const CONNECTIONS_AHEAD = 3
+/**
+ * Connections that stay open while idle: all that a process has by default. A call waits for the connection that is opened
+ * for that call, even if another becomes free, and an opening takes seconds on a busy machine.
+ */
+export const CONNECTIONS_KEPT = 4
 
 /** Whole numbers, with the units of libpq. */
 const NUMBERS = {
   connect_timeout: { byDefault: 2, min: 1, max: 60 },
   keepalives_idle: { byDefault: 10, min: 1, max: 3_600 },
   /** For each process: one for commits, one for claims, the rest for reads and leases. */
-  connections: { byDefault: 4, min: 2, max: 100 },
+  connections: { byDefault: CONNECTIONS_KEPT, min: 2, max: 100 },
   /** The server cancels a statement after this time. */
   statementTimeoutMs: { byDefault: 10_000, min: 100, max: 600_000 },
 }
