@@ -66,6 +66,8 @@ export interface PoolSetup extends ChildSetup {
   readonly limits: ConfigFile['pool']
   /** The tasks of an earlier pool have called workers. */
   readonly expectsCalls?: boolean
+  /** The tasks that share a thread in the pool which this pool is to replace. */
+  readonly sharedBefore?: readonly string[]
 }
 
 /** The statistics of one worker that a host reports. */

@@ -42,7 +42,9 @@ interface ServedToChild<Stats, More = unknown> {
   stats(params: { readonly stats: Stats; readonly unloaded: readonly string[] } & More): void
 }
 
-export interface ServedToPool extends ServedToChild<PoolStats> {
+/** `sharing`: the tasks that share a thread. */
+export interface ServedToPool
+  extends ServedToChild<PoolStats, { readonly sharing: readonly string[] }> {
   /** The keys of workers that the store has. */
   list(params: { readonly page: KeyPage }): Promise<string[]>
 }

@@ -19,7 +19,7 @@ import type { Logger } from '../../base/log.ts'
 import type { ConfigFile } from '../../config/schema.ts'
 import { OWN_WAIT_PART } from '../../wire/headers.ts'
 import type { SharedThreadPort } from './shared-threads.ts'
-import { isLight, mostlyWaits, type RunUsage } from './task-profiles.ts'
+import { isLight, LONG_WAIT_MS, mostlyWaits, type RunUsage } from './task-profiles.ts'
 import type {
   DeclaredTask,
   ExclusiveCall,
@@ -39,10 +39,9 @@ const IDLE_TIMEOUT_MS = 30_000
 /** Maximum time for starting a new thread. */
 const THREAD_START_MS_MAX = 10_000
 /**
- * A task that has waited for this time and has used little CPU lets the next task start. It
+ * A task that has waited for `LONG_WAIT_MS` and has used little CPU lets the next task start. It
  * keeps its thread; this many additional threads are allowed.
  */
-const LONG_WAIT_MS = 250
 const WAITING_RUNS_MAX = 32
 /** A first run that uses more CPU time before it waits does work of its own. A higher value lets such tasks block a shared thread. */
 const COMPILE_MS_MAX = 200

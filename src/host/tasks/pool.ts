@@ -53,7 +53,7 @@ export class Pool {
   readonly #setup: PoolSetup
   readonly #threads: number
   readonly #board: PoolBoard
-  readonly #profiles = new TaskProfiles()
+  readonly #profiles: TaskProfiles
   readonly #shared: SharedThreads
   readonly #exclusive: ExclusiveRunner
   readonly #server = createServer({ pauseOnConnect: true }, (socket) => this.#shared.accept(socket))
@@ -74,6 +74,7 @@ export class Pool {
     this.#deps = deps
     this.#unloaded = new FailedModules(deps)
     this.#setup = setup
+    this.#profiles = new TaskProfiles(setup.sharedBefore)
     this.#tokens = setup.tokens
     const threads = setup.limits.threads ?? threadsByDefault()
     this.#threads = threads
@@ -222,7 +223,8 @@ export class Pool {
       memoryBytes: residentBytes(),
       requestsPerSecond: ((this.#last.done - done) * 1_000) / elapsedMs,
     }
-    this.#deps.controlLoop.tell('stats', { stats, unloaded: this.#unloaded.reasons })
+    const unloaded = this.#unloaded.reasons
+    this.#deps.controlLoop.tell('stats', { stats, unloaded, sharing: this.#sharing() })
     const tallies = this.#lostRuns.take()
     if (tallies.length > 0) this.#deps.controlLoop.tell('turns', { tallies })
   }

@@ -13,6 +13,8 @@ export const BLOCKED_MS = 20
 const LIGHT_MS = 5
 /** A run mostly waits if it waits this many times as long as it computes. */
 const WAITING_RATIO = 10
+/** A run that has waited for this time is judged, although it goes on. */
+export const LONG_WAIT_MS = 250
 /** A task may share a thread after so many light runs in a row. */
 const LIGHT_RUNS = 3
 /** Each time it blocks a shared thread, it needs this many times as many. */
@@ -40,6 +42,12 @@ interface TaskProfile {
  */
 export class TaskProfiles {
   readonly #profiles = new Map<string, TaskProfile>()
+  readonly #sharedBefore: Set<string>
+
+  /** `sharedBefore`: see `PoolSetup`. */
+  constructor(sharedBefore: readonly string[] = []) {
+    this.#sharedBefore = new Set(sharedBefore)
+  }
 
   mayShare(task: string): boolean {
     const profile = this.#profiles.get(task)
@@ -59,7 +67,9 @@ export class TaskProfiles {
     if (!light && usage.isFirst && usage.waitedMs > usage.cpuMs) return false
     const profile = this.#of(task)
     const before = this.mayShare(task)
-    profile.lightRuns = light ? profile.lightRuns + 1 : 0
+    // Long answers keep their threads. Three of them would take all loaded ones, and other tasks would wait for new threads.
+    const isEnough = usage.waitedMs >= LONG_WAIT_MS && this.#sharedBefore.has(task)
+    profile.lightRuns = light ? profile.lightRuns + (isEnough ? LIGHT_RUNS : 1) : 0
     profile.isAlwaysLight &&= light
     return !before && this.mayShare(task)
   }
@@ -68,6 +78,7 @@ export class TaskProfiles {
   blocked(task: string): void {
     const profile = this.#of(task)
     if (profile.lightRuns < profile.lightRunsNeeded) return
+    this.#sharedBefore.delete(task)
     profile.lightRuns = 0
     profile.isAlwaysLight = false
     profile.lightRunsNeeded = Math.min(LIGHT_RUNS_MAX, profile.lightRunsNeeded * BLOCKED_FACTOR)

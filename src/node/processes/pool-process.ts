@@ -39,6 +39,8 @@ export interface PoolEvents {
 /** The control loop's side of one pool process. */
 export class PoolProcess extends ServerProcess<PoolMethods> {
   stats: PoolStats = IDLE
+  /** The tasks that share a thread. */
+  sharing: readonly string[] = []
   /** It has ended by itself. */
   crashed = false
   #tasks: PoolSetup['tasks']
@@ -61,8 +63,9 @@ export class PoolProcess extends ServerProcess<PoolMethods> {
       limit: addLimitCount,
       turns: ({ tallies }) => deps.onTurns?.(generation, tallies),
       printed: ({ lines }) => events.printed(lines),
-      stats: ({ stats, unloaded }) => {
+      stats: ({ stats, unloaded, sharing }) => {
         this.stats = stats
+        this.sharing = sharing
         this.unloaded = unloaded
       },
     })

@@ -186,7 +186,8 @@ export class Pools extends Supervisor<PoolMethods, PoolProcess> {
       return this.#events.resolve(id, suspect)
     }
     const events = { ...this.#events, resolve, down: this.#down.bind(this) }
-    const setup = { ...this.#init.setup(generation), expectsCalls: this.#hasCalled }
+    const sharedBefore = this.current?.sharing ?? []
+    const setup = { ...this.#init.setup(generation), expectsCalls: this.#hasCalled, sharedBefore }
     return new PoolProcess(this.deps, { setup, generation }, events)
   }
 

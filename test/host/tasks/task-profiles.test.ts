@@ -6,8 +6,8 @@ const first = (cpuMs: number, waitedMs: number): RunUsage => ({ cpuMs, waitedMs,
 const thrice = (usage: RunUsage): RunUsage[] => [usage, usage, usage]
 const QUICK = run(1, 0)
 
-function after(runs: readonly RunUsage[]): 'shares' | 'new' | 'exclusive' {
-  const profiles = new TaskProfiles()
+function after(runs: readonly RunUsage[], shared?: string[]): 'shares' | 'new' | 'exclusive' {
+  const profiles = new TaskProfiles(shared)
   for (const usage of runs) profiles.ranExclusively('task', usage)
   if (profiles.mayShare('task')) return 'shares'
   return profiles.isNew('task') ? 'new' : 'exclusive'
@@ -29,4 +29,17 @@ t.test('the first run in a thread does not count against a task that waits', asy
   t.equal(after([QUICK, first(60, 300), QUICK, first(60, 300), QUICK]), 'shares')
   t.equal(after(thrice(first(60, 300))), 'new', 'nor for it')
   t.equal(after([first(60, 0)]), 'exclusive')
+})
+
+t.test('one long answer is enough for a task whose earlier code has shared a thread', async (t) => {
+  const LONG = run(2, 250)
+  t.equal(after([LONG], ['task']), 'shares')
+  t.equal(after([LONG, LONG], ['other']), 'new')
+  t.equal(after([QUICK, QUICK], ['task']), 'new', 'short answers keep no thread')
+  t.equal(after([run(60, 1_000)], ['task']), 'exclusive', 'the new code computes')
+  const profiles = new TaskProfiles(['task'])
+  profiles.ranExclusively('task', LONG)
+  profiles.blocked('task')
+  const runs = Array.from({ length: 12 }, () => profiles.ranExclusively('task', LONG))
+  t.equal(runs.indexOf(true), 11, 'after it has blocked the thread, it needs as many as any task')
 })
