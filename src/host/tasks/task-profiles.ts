@@ -42,7 +42,7 @@ interface TaskProfile {
  */
 export class TaskProfiles {
   readonly #profiles = new Map<string, TaskProfile>()
-  readonly #sharedBefore: Set<string>
+  readonly #sharedBefore: ReadonlySet<string>
 
   /** `sharedBefore`: see `PoolSetup`. */
   constructor(sharedBefore: readonly string[] = []) {
@@ -67,10 +67,11 @@ export class TaskProfiles {
     if (!light && usage.isFirst && usage.waitedMs > usage.cpuMs) return false
     const profile = this.#of(task)
     const before = this.mayShare(task)
-    // Long answers keep their threads. Three of them would take all loaded ones, and other tasks would wait for new threads.
-    const isEnough = usage.waitedMs >= LONG_WAIT_MS && this.#sharedBefore.has(task)
-    profile.lightRuns = light ? profile.lightRuns + (isEnough ? LIGHT_RUNS : 1) : 0
     profile.isAlwaysLight &&= light
+    // Three long answers would keep all loaded threads, and other tasks would wait for new threads.
+    const isEnough =
+      profile.isAlwaysLight && usage.waitedMs >= LONG_WAIT_MS && this.#sharedBefore.has(task)
+    profile.lightRuns = light ? profile.lightRuns + (isEnough ? LIGHT_RUNS : 1) : 0
     return !before && this.mayShare(task)
   }
 
@@ -78,7 +79,6 @@ export class TaskProfiles {
   blocked(task: string): void {
     const profile = this.#of(task)
     if (profile.lightRuns < profile.lightRunsNeeded) return
-    this.#sharedBefore.delete(task)
     profile.lightRuns = 0
     profile.isAlwaysLight = false
     profile.lightRunsNeeded = Math.min(LIGHT_RUNS_MAX, profile.lightRunsNeeded * BLOCKED_FACTOR)

@@ -128,15 +128,11 @@ t.test('after a deploy, no request waits for its module', async (t) => {
 
 t.test('after a deploy, one long answer lets a task share a thread again', async (t) => {
   const light = app.task('light')
-  const isShared = (_: unknown, computesAlone: boolean): boolean => {
-    const shares = process.getBuiltinModule('node:worker_threads').workerData?.row !== undefined
-    for (const before = process.threadCpuUsage(); computesAlone && !shares; ) {
-      const { user, system } = process.threadCpuUsage(before)
-      if (user + system > 25_000) break
-    }
-    return shares
+  const isShared = async (_: unknown, waitMs: number): Promise<boolean> => {
+    await new Promise((resolve) => setTimeout(resolve, waitMs))
+    return process.getBuiltinModule('node:worker_threads').workerData?.row !== undefined
   }
-  await until('the task shares a thread', async () => (await light.run(isShared, false)) === true)
+  await until('the task shares a thread', async () => (await light.run(isShared, 0)) === true)
   // The node learns that with the next report of its pool.
   await requests(0)
   const held = light.run(() => wait('reported'))
@@ -146,9 +142,7 @@ t.test('after a deploy, one long answer lets a task share a thread again', async
   t.match(await app.cluster.post('/api/nodes/n1/deploy', { generation: 3 }), {
     body: { failure: null },
   })
-  t.equal(await light.run(isShared, true), false, 'its first run is alone')
-  await until('it shares a thread, although no two runs in a row are light', async () => {
-    await light.run(() => new Promise((resolve) => setTimeout(resolve, 500, 0)))
-    return (await light.run(isShared, true)) === true
-  })
+  // A first run that compiles code is judged by its next 2 s.
+  t.equal(await light.run(isShared, 5_000), false)
+  t.equal(await light.run(isShared, 0), true)
 })

@@ -36,7 +36,7 @@ t.test('one long answer is enough for a task whose earlier code has shared a thr
   t.equal(after([LONG], ['task']), 'shares')
   t.equal(after([LONG, LONG], ['other']), 'new')
   t.equal(after([QUICK, QUICK], ['task']), 'new', 'short answers keep no thread')
-  t.equal(after([run(60, 1_000)], ['task']), 'exclusive', 'the new code computes')
+  t.equal(after([run(60, 0), LONG], ['task']), 'exclusive', 'the new code has computed')
   const profiles = new TaskProfiles(['task'])
   profiles.ranExclusively('task', LONG)
   profiles.blocked('task')
