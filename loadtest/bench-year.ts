@@ -91,7 +91,7 @@ async function endure(event: EventName, clients: Clients): Promise<Unwatched | u
 
 /** The harm includes that of the probations, the repair and the failback. */
 async function play({ seed, ...turn }: Turn, stage: Stage): Promise<Play> {
-  const { cluster, clients } = stage
+  const { cluster, clients, calmBusyPercent } = stage
   const random = seededRandom(seed)
   const beganMs = performance.now()
   const harms = clients.count()
@@ -112,7 +112,8 @@ async function play({ seed, ...turn }: Turn, stage: Stage): Promise<Play> {
     return [name, { ...harm, outageSeconds: harm.outageSeconds + more }] as const
   }).filter(([, { outageSeconds, closed }]) => outageSeconds > 0 || closed > 0)
   const tookSeconds = Math.round((performance.now() - beganMs) / 1_000)
-  return { ...turn, isHealed: !isLasting, tookSeconds, harm: Object.fromEntries(harmed) }
+  const harm = Object.fromEntries(harmed)
+  return { ...turn, isHealed: !isLasting, tookSeconds, calmBusyPercent, harm }
 }
 
 /** Gives each play to `keep` as soon as it has ended. */

@@ -1,6 +1,6 @@
 /** Sets up the cluster of the production guide with its clients, and looks for each write at the end. */
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { cpus, tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Option } from 'commander'
@@ -9,6 +9,7 @@ import { enterOwnNetwork } from '../own-network.ts'
 import { progress } from '../report.ts'
 import { Clients, type Harms } from './clients.ts'
 import { Cluster } from './cluster.ts'
+import { busyPercentBetween } from './cores.ts'
 import { startUpstream } from './requests.ts'
 import type { ProgramName } from './year.ts'
 
@@ -23,6 +24,8 @@ export interface Stage {
   readonly clients: Clients
   /** Takes what has gone wrong. */
   readonly faults: string[]
+  /** How busy the cores were before the first event. */
+  readonly calmBusyPercent: number
 }
 
 type Act = (stage: Stage) => Promise<void>
@@ -93,9 +96,12 @@ async function perform(
   await cluster.start()
   const clients = stack.adopt(new Clients(), (each) => each.stop())
   await clients.start(programs, upstream.events, (text) => cluster.note(text))
+  const cores = cpus()
   await awaitHealing(clients)
   await clients.awaitFullLoad()
-  await act({ cluster, clients, faults })
+  const calmBusyPercent = busyPercentBetween(cores, cpus())
+  progress(`without an event, the cores are ${calmBusyPercent} % busy`)
+  await act({ cluster, clients, faults, calmBusyPercent })
   progress('looking for each write')
   await clients.endLoad()
   // A write that is only in the memory of its worker must not pass.

@@ -63,6 +63,8 @@ export interface Play {
   /** Whether its run has looked for each write at the end, which a killed run has not. */
   readonly isAudited?: boolean
   readonly tookSeconds?: number
+  /** How busy the cores were before the first event of its run. Older figures lack it. */
+  readonly calmBusyPercent?: number
   /** Lacks the programs that were not harmed. */
   readonly harm: Partial<Record<ProgramName, Harm>>
 }

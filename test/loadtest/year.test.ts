@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import t from 'tap'
 import { originOfYear, wholeYear } from '../../docs/results/pages/year.ts'
 import { talking } from '../../loadtest/year/connections.ts'
+import { busyPercentBetween } from '../../loadtest/year/cores.ts'
 import { deal, missingOf, resume, type Turn } from '../../loadtest/year/deck.ts'
 import { readFigures, setupOf, writeFigures } from '../../loadtest/year/figures.ts'
 import { Meter } from '../../loadtest/year/meter.ts'
@@ -180,3 +181,11 @@ t.test(
     t.strictSame(files.map(stopTimeoutMsOf), [345_000, 675_000, 90_000])
   },
 )
+
+t.test('the busy share counts all cores, and only the time between two readings', async (t) => {
+  const core = (user: number, sys: number, idle: number) => {
+    return { times: { user, nice: 0, sys, idle, irq: 0 } }
+  }
+  const before = [core(9_000, 0, 0), core(0, 0, 9_000)]
+  t.equal(busyPercentBetween(before, [core(9_800, 200, 0), core(300, 0, 9_700)]), 65)
+})
