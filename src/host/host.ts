@@ -444,11 +444,15 @@ export class Host {
 
     /**
      * The incarnation was confirmed at `atMs`, on the clock of `machineMs`. `mayClaim`: as long as that holds, the host
-     * may claim new workers by itself.
+     * may claim new workers by itself, except those that the trial `drawingTrial` draws.
      */
-    'read-lease': ({ atMs, mayClaim }: { atMs: number; mayClaim?: boolean }) => {
-      this.#committer.readLease.renew(atMs)
-      this.#newWorkers.allow(mayClaim === true)
+    'read-lease': (lease: {
+      atMs: number
+      mayClaim?: boolean
+      drawingTrial?: string | undefined
+    }) => {
+      this.#committer.readLease.renew(lease.atMs)
+      this.#newWorkers.allow(lease.mayClaim === true, lease.drawingTrial)
     },
     /** Claims no new workers until the next `read-lease`. Resolves when the last claim has been reported. */
     'claim-none': () => this.#newWorkers.stop(),

@@ -5,6 +5,7 @@ import { machineMs } from '../base/machine-clock.ts'
 import type { Port } from '../base/port.ts'
 import { mayBeAnywhere } from '../config/classes.ts'
 import type { Store } from '../store/store.ts'
+import { isDrawn } from '../wire/trial-lot.ts'
 import type { WorkerClass } from '../worker/worker.ts'
 import type { ServedToHost } from './control/control-loop.ts'
 import type { ClassLoader } from './worker/class-loader.ts'
@@ -45,15 +46,17 @@ export class NewWorkers {
   /** Claimed in this iteration of the event loop. They open together, with one message to the control loop. */
   #claimed: ClaimedWorker[] = []
   #mayClaim = false
+  #drawingTrial: string | undefined
 
   constructor(deps: NewWorkersDeps, init: { readonly node: string; readonly host: number }) {
     this.#deps = deps
     this.#init = init
   }
 
-  /** Whether the control loop lets this host claim workers until its confirmation expires. */
-  allow(mayClaim: boolean): void {
+  /** Whether the control loop lets this host claim workers until its confirmation expires. The control loop places the workers that `drawingTrial` draws. */
+  allow(mayClaim: boolean, drawingTrial: string | undefined): void {
     this.#mayClaim = mayClaim
+    this.#drawingTrial = drawingTrial
   }
 
   /** Claims no more workers. Resolves when the last one is open or given up. */
@@ -78,6 +81,7 @@ export class NewWorkers {
     const { table, classes, committer } = this.#deps
     const mayClaim = this.#mayClaim && committer.readLease.fresh
     if (!mayClaim || !mayBeAnywhere(classes.configs.get(id.class))) return undefined
+    if (this.#drawingTrial !== undefined && isDrawn(name, this.#drawingTrial)) return undefined
     if (table.has(name) || table.newOwnerOf(name)) return undefined
     const claim = this.#claim(id, name).finally(() => this.#claims.delete(name))
     this.#claims.set(name, claim)

@@ -162,8 +162,8 @@ export function nodeParts(
         return othersTakeWorkers() ? UNHURRIED_WARM_UP_MS : WARM_UP_MS_MAX
       },
       hostWarmUpMs: () => (mayWarmUp && othersTakeWorkers() ? UNHURRIED_WARM_UP_MS : 0),
-      mayClaim: () =>
-        admission.acceptsAll && gate.standingOf(node).grade === 'good' && !trials.dividesNewWorkers,
+      mayClaim: () => admission.acceptsAll && gate.standingOf(node).grade === 'good',
+      drawingTrial: () => trials.drawingTrial,
       isDev: init.isDev,
     },
     {

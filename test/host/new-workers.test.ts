@@ -3,6 +3,7 @@ import { machineMs } from '../../src/base/machine-clock.ts'
 import type { ClassConfig } from '../../src/config/schema.ts'
 import type { ClaimRequest, ClaimResult } from '../../src/store/store.ts'
 import { HEADER } from '../../src/wire/headers.ts'
+import { isDrawn } from '../../src/wire/trial-lot.ts'
 import { type Answer, SpoiledHost, setupOf } from '../helpers/host-in-process.ts'
 import { stopTime } from '../helpers/stopped-time.ts'
 import { until } from '../helpers/until.ts'
@@ -71,6 +72,19 @@ t.test('nothing is claimed without permission, or for another host', async (t) =
   t.equal(claims.length, 0)
   allow()
   t.equal((await ask()).status, 200)
+})
+
+t.test('the workers that a trial draws are left to the control loop', async (t) => {
+  const { host, ask, allow } = await start(t)
+  const ids = Array.from({ length: 200 }, (_, i) => ({ class: 'counter', key: `k${i}` }))
+  const { drawn, others } = Object.groupBy(ids, ({ key }) =>
+    isDrawn(`counter/${key}`, 'trial') ? 'drawn' : 'others',
+  )
+  host.ipc.tell('read-lease', { atMs: machineMs() + 60_000, mayClaim: true, drawingTrial: 'trial' })
+  t.equal((await ask(drawn![0])).status, 421)
+  t.equal((await ask(others![0])).status, 200)
+  allow()
+  t.equal((await ask(drawn![0])).status, 200, 'the trial has ended')
 })
 
 t.test('nothing is claimed of a class that is particular about its place', async (t) => {

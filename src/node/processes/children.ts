@@ -38,6 +38,7 @@ interface ChildrenInit {
   readonly tokens: Tokens
   /** See `Hosts`. */
   readonly mayClaim: () => boolean
+  readonly drawingTrial: () => string | undefined
   /** See `Pools`. */
   readonly poolWarmUpMs: () => number
   /** See `Hosts`. */
@@ -116,6 +117,7 @@ export class Children {
         max,
         classes: () => config().classes,
         mayClaim: init.mayClaim,
+        drawingTrial: init.drawingTrial,
         warmUpMs: init.hostWarmUpMs,
         // A process costs more memory there than its absence costs time.
         keepsSpare: started.host.spare && !init.isDev,

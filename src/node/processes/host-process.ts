@@ -423,9 +423,9 @@ export class HostProcess extends ServerProcess<HostMethods> {
   }
 
   /** Confirms that the incarnation held at `atMs` (`ReadLease`). `mayClaim`: it may claim new workers. */
-  renewReadLease(atMs: number, mayClaim = false): void {
+  renewReadLease(atMs: number, mayClaim = false, drawingTrial?: string): void {
     this.#readLeaseMs = atMs
-    if (!this.unused || this.rehearsing) this.tell('read-lease', { atMs, mayClaim })
+    if (!this.unused || this.rehearsing) this.tell('read-lease', { atMs, mayClaim, drawingTrial })
   }
 
   /** The process claims no new workers for now. Resolves when those that it has claimed are known here. */

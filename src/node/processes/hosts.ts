@@ -34,6 +34,8 @@ interface HostsInit {
   readonly classes: () => Config['classes']
   /** Whether a process may claim new workers without asking the control loop. */
   readonly mayClaim: () => boolean
+  /** No process claims the workers that this trial draws: see `TwoCodes.hostFor`. */
+  readonly drawingTrial?: () => string | undefined
   /** How long the first process may load its classes before it gets workers. */
   readonly warmUpMs: () => number
   /** Whether a spare is kept while there may be workers. */
@@ -407,12 +409,13 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
   renewReadLease(atMs: number): void {
     this.#readLeaseMs = atMs
     const mayClaim = !this.quarantine.hasWorkers && this.#init.mayClaim()
+    const drawingTrial = this.#init.drawingTrial?.()
     // Fronts send a new worker to any host. A busy one leaves the choice to the control loop.
     const siblings = this.siblings()
     const claiming = siblings.every(isBusy) ? siblings : siblings.filter((host) => !isBusy(host))
     for (const host of this.all) {
       if (host !== this.spare || host.rehearsing) {
-        host.renewReadLease(atMs, mayClaim && claiming.includes(host))
+        host.renewReadLease(atMs, mayClaim && claiming.includes(host), drawingTrial)
       }
     }
   }

@@ -1,8 +1,6 @@
 /** Chooses the workers of a node that run new code first. Pure. */
-import { hashText } from '../../base/rendezvous.ts'
 import type { EventKind } from '../../wire/trial.ts'
-
-export const SHARE_DIVISOR = 20
+import { lotOf, SHARE_DIVISOR } from '../../wire/trial-lot.ts'
 
 export interface Candidate {
   readonly name: string
@@ -10,11 +8,6 @@ export interface Candidate {
   readonly kinds: ReadonlySet<EventKind>
   /** It fails with the old code, or a move would disturb it. */
   readonly isUnfit: boolean
-}
-
-/** Whether a worker belongs to the twentieth that this trial has drawn. */
-export function isDrawn(name: string, trialId: string): boolean {
-  return lotOf(name, trialId) % SHARE_DIVISOR === 0
 }
 
 /**
@@ -38,8 +31,4 @@ export function firstShare(candidates: readonly Candidate[], trialId: string): s
   }
   for (const { name } of inOrder) if (chosen.size < count) chosen.add(name)
   return [...chosen]
-}
-
-function lotOf(name: string, trialId: string): number {
-  return hashText(name, hashText(trialId))
 }

@@ -33,8 +33,8 @@ export class Trials {
   }
 
   /** See `TwoCodes`. */
-  get dividesNewWorkers(): boolean {
-    return this.#participant?.codes?.dividesNewWorkers === true
+  get drawingTrial(): string | undefined {
+    return this.#participant?.codes?.drawingTrial
   }
 
   /** See `Participant.isSteady`. */

@@ -10,6 +10,7 @@ import {
   type Side,
   type Stage,
 } from '../../wire/trial.ts'
+import { isDrawn, SHARE_DIVISOR } from '../../wire/trial-lot.ts'
 import { Stop } from '../deploy/deploy-moves.ts'
 import { STUCK_MS } from '../deploy/hanging.ts'
 import type { Rollout, RolloutDeps } from '../deploy/rollout.ts'
@@ -17,7 +18,7 @@ import type { HostProcess } from '../processes/host-process.ts'
 import type { OpenEntry } from '../processes/open-workers.ts'
 import type { PoolProcess } from '../processes/pool-process.ts'
 import type { MoveWait } from '../running-work/move-waits.ts'
-import { firstShare, isDrawn, SHARE_DIVISOR } from './first-share.ts'
+import { firstShare } from './first-share.ts'
 import type { Observer } from './observer.ts'
 
 /** Most workers of a class that return to the old code for a comparison, besides the suspects. */
@@ -104,9 +105,10 @@ export class TwoCodes {
     return this.#placements.compared.some(isMeant) ? 50 : 100
   }
 
-  /** Whether the control loop has to choose the process of each worker that opens. */
-  get dividesNewWorkers(): boolean {
-    return this.#stage === 'share' || this.#placements.compared.length > 0
+  /** The id of the trial while the new workers that it draws may belong in another process than the current one. */
+  get drawingTrial(): string | undefined {
+    const divides = this.#stage === 'share' || this.#placements.compared.length > 0
+    return divides ? this.#init.id : undefined
   }
 
   /** Some worker is on its way to the other code. */

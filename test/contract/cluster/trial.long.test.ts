@@ -4,8 +4,9 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import t, { type Test } from 'tap'
 import { WebSocket } from 'ws'
 import { aries, startAries } from '../../helpers/aries.ts'
+import { eventually } from '../../helpers/scripted-cluster.ts'
 import { until } from '../../helpers/until.ts'
-import { Deploying, greet } from './deploying.ts'
+import { Deploying, greet, tally } from './deploying.ts'
 
 const KEYS = 12
 const PAUSE_MS = 150
@@ -168,6 +169,34 @@ test('hung messages are handled by the old code, and their WebSockets stay open'
   echoes.fill(0)
   await until('all sockets echo again', () => echoes.every((count) => count > 0), PATIENCE_MS)
   for (const socket of sockets) socket.terminate()
+})
+
+test('new workers are divided, and those with the old code need not ask the nodes', async (t) => {
+  let keys = 0
+  const create = async () => {
+    const path = `/tally/fresh${++keys}`
+    const { code } = (await (await fetch(cluster.url + path)).json()) as { code: string }
+    const { decision } = (await cluster.get(`/api/workers${path}`)) as {
+      decision?: { why: string; chosen: string }
+    }
+    return { code, why: decision?.why, node: decision?.chosen }
+  }
+  deploying.write('desk.js', desk('good'))
+  deploying.write('tally.js', tally('drawn'))
+  const command = startAries(['deploy', '--trial', '1h', ...admin])
+  await stageIs('share')
+  const drawn = await eventually('a new worker gets the new code', async () => {
+    const created = await create()
+    return created.code === 'drawn' ? created : undefined
+  })
+  t.equal(drawn.why, 'create')
+  await until('a host of that node claims a worker by itself', async () => {
+    const { code, why, node } = await create()
+    return code === 'old' && why === 'request' && node === drawn.node
+  })
+  t.match(await aries(['deploy', '--cancel', ...admin]), { code: 0 })
+  await command.ended
+  deploying.write('tally.js', tally('old'))
 })
 
 test('a task that responds with 500 is undone together with its workers', async (t) => {
