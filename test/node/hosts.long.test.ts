@@ -5,7 +5,7 @@ import t from 'tap'
 import { type Clock, realWorld } from '../../src/base/world.ts'
 import { CodeImages } from '../../src/node/processes/code-images.ts'
 import type { HostProcess } from '../../src/node/processes/host-process.ts'
-import { Hosts } from '../../src/node/processes/hosts.ts'
+import { Hosts, SPARE_PAUSE_MS } from '../../src/node/processes/hosts.ts'
 import { RESTART_TIMES } from '../../src/node/processes/supervisor.ts'
 import { openStore } from '../../src/store/drivers/open.ts'
 import { setupOf } from '../helpers/host-in-process.ts'
@@ -32,6 +32,7 @@ async function start(
       memoryMb: 256,
       classes: () => new Map(),
       mayClaim: () => true,
+      drawingTrial: () => undefined,
       warmUpMs: () => warmUpMs,
       keepsSpare: true,
       startsOnDemand,
@@ -138,6 +139,39 @@ t.test('a node always gets a current and a spare host again', async (t) => {
   })
   t.equal(hosts.current, next)
   t.equal(restarts(), crashed)
+})
+
+t.test('a postponed spare keeps no current host from starting', async (t) => {
+  const { clock } = realWorld
+  const pauseMs = (SPARE_PAUSE_MS.min + SPARE_PAUSE_MS.max) / 2
+  let endPause: (() => void) | undefined
+  const after: Clock['after'] = (ms, run) => {
+    if (ms !== pauseMs) return clock.after(ms, run)
+    endPause = run
+    return { cancel: () => undefined }
+  }
+  const hosts = await start(t, {
+    world: { clock: { ...clock, after }, random: { next: () => 0.5 } },
+  })
+  hosts.workerOpenedOrClosed(hosts.current!, true)
+  await until('there is a spare', () => isWhole(hosts))
+  const next = await hosts.begin(2, LOAD_TIMEOUT_MS)
+  const old = hosts.current!
+  const withNewCode = () => hosts.all.filter(({ generation }) => generation === 2)
+
+  hosts.promote(next)
+  hosts.postponeSpare()
+  hosts.settle(2)
+  t.equal(withNewCode().length, 1, 'no spare starts')
+
+  hosts.discard(old)
+  await ended(next)
+  await until('another host is current', () => hosts.current !== undefined)
+  t.equal(withNewCode().length, 1)
+
+  endPause!()
+  await until('there is a spare again', () => isWhole(hosts))
+  t.equal(withNewCode().length, 2)
 })
 
 for (const [why, path] of [

@@ -2,7 +2,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { AriesError } from '../../base/errors.ts'
 import { formatWorkerId, type WorkerId } from '../../base/identity.ts'
 import { memoryBytesMax } from '../../base/resources.ts'
-import { sleep } from '../../base/world.ts'
+import { randomInt, sleep } from '../../base/world.ts'
 import { isIsolated } from '../../config/classes.ts'
 import type { ClassConfig, Config } from '../../config/schema.ts'
 import { HOST_PORTS_MAX } from '../../gossip/packet.ts'
@@ -24,6 +24,8 @@ import { KnownWorkers } from './worker-view.ts'
 const REPLACEMENTS_MAX = 64
 /** A host ends by itself when the time of its application is over. The node kills only a host that is blocked. */
 const EXIT_MARGIN_MS = 2_000
+/** See `postponeSpare`. By the minimum, the replaced processes have usually ended. */
+export const SPARE_PAUSE_MS = { min: 3_000, max: 12_000 }
 
 interface HostsInit {
   /** The setup of a process that is started now. */
@@ -35,7 +37,7 @@ interface HostsInit {
   /** Whether a process may claim new workers without asking the control loop. */
   readonly mayClaim: () => boolean
   /** No process claims the workers that this trial draws: see `TwoCodes.hostFor`. */
-  readonly drawingTrial?: () => string | undefined
+  readonly drawingTrial: () => string | undefined
   /** How long the first process may load its classes before it gets workers. */
   readonly warmUpMs: () => number
   /** Whether a spare is kept while there may be workers. */
@@ -82,6 +84,8 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
   /** The classes whose applications have been told that the node stops. */
   readonly #stoppedApplications = new Set<string>()
   #hasHadWorker = false
+  /** The number of running pauses of `postponeSpare`. */
+  #sparePauses = 0
   /** When the incarnation was last confirmed, by the machine's clock. */
   #readLeaseMs: number | undefined
   #lastId = 0
@@ -283,6 +287,20 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
     super.settle(generation)
   }
 
+  /**
+   * Starts no spare for a random time. A start takes a core for a second, and all nodes accept a trial at the same
+   * moment, so no node could take the work of the others. A missing current process does not wait.
+   */
+  postponeSpare(): void {
+    const { clock, random } = this.deps.world
+    const { min, max } = SPARE_PAUSE_MS
+    this.#sparePauses++
+    clock.after(min + randomInt(random, max - min), () => {
+      this.#sparePauses--
+      this.startMissing()
+    })
+  }
+
   /** The current process. Starts the first one if that starts on demand, and waits for it for a limited time. */
   async started(): Promise<HostProcess | undefined> {
     if (this.#isDormant) {
@@ -409,7 +427,7 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
   renewReadLease(atMs: number): void {
     this.#readLeaseMs = atMs
     const mayClaim = !this.quarantine.hasWorkers && this.#init.mayClaim()
-    const drawingTrial = this.#init.drawingTrial?.()
+    const drawingTrial = this.#init.drawingTrial()
     // Fronts send a new worker to any host. A busy one leaves the choice to the control loop.
     const siblings = this.siblings()
     const claiming = siblings.every(isBusy) ? siblings : siblings.filter((host) => !isBusy(host))
@@ -520,7 +538,7 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
   }
 
   protected override get keepsSpare(): boolean {
-    return this.#init.keepsSpare && this.#hasHadWorker
+    return this.#init.keepsSpare && this.#hasHadWorker && this.#sparePauses === 0
   }
 
   protected override get shared(): readonly HostProcess[] {

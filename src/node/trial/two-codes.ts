@@ -246,6 +246,7 @@ export class TwoCodes {
       throw new Error(
         'the host or pool processes with the new code have ended before the deploy was complete; see the log of the node',
       )
+    this.#deps.hosts.postponeSpare()
     rollout.acceptWorkers(this.#host!)
     rollout.acceptTasks(this.#pool!)
     await rollout.commands.settle()

@@ -218,6 +218,9 @@ export class Hosts extends Supervisor {
     this.current ??= host
   }
 
+  /** These hosts have no spare. */
+  postponeSpare(): void {}
+
   stopsFirst(): boolean {
     return false
   }
