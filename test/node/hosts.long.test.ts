@@ -141,7 +141,7 @@ t.test('a node always gets a current and a spare host again', async (t) => {
   t.equal(restarts(), crashed)
 })
 
-t.test('a postponed spare keeps no current host from starting', async (t) => {
+t.test('a postponed spare starts after its pause, and delays no current host', async (t) => {
   const { clock } = realWorld
   const pauseMs = (SPARE_PAUSE_MS.min + SPARE_PAUSE_MS.max) / 2
   let endPause: (() => void) | undefined
@@ -155,23 +155,26 @@ t.test('a postponed spare keeps no current host from starting', async (t) => {
   })
   hosts.workerOpenedOrClosed(hosts.current!, true)
   await until('there is a spare', () => isWhole(hosts))
-  const next = await hosts.begin(2, LOAD_TIMEOUT_MS)
-  const old = hosts.current!
-  const withNewCode = () => hosts.all.filter(({ generation }) => generation === 2)
+  const acceptTrial = async (generation: number): Promise<void> => {
+    const old = hosts.current!
+    hosts.promote(await hosts.begin(generation, LOAD_TIMEOUT_MS))
+    hosts.postponeSpare()
+    hosts.settle(generation)
+    hosts.discard(old)
+    await until('only the new host runs', () =>
+      hosts.all.every((host) => host.generation === generation),
+    )
+  }
 
-  hosts.promote(next)
-  hosts.postponeSpare()
-  hosts.settle(2)
-  t.equal(withNewCode().length, 1, 'no spare starts')
-
-  hosts.discard(old)
-  await ended(next)
-  await until('another host is current', () => hosts.current !== undefined)
-  t.equal(withNewCode().length, 1)
-
+  await acceptTrial(2)
+  t.equal(hosts.all.length, 1, 'no spare starts during the pause')
   endPause!()
-  await until('there is a spare again', () => isWhole(hosts))
-  t.equal(withNewCode().length, 2)
+  t.equal(hosts.all.length, 2, 'the end of the pause starts the spare')
+  await until('the spare is ready', () => isWhole(hosts))
+
+  await acceptTrial(3)
+  await ended(hosts.current!)
+  await until('another host is current during the pause', () => hosts.current !== undefined)
 })
 
 for (const [why, path] of [

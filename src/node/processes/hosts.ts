@@ -288,8 +288,8 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
   }
 
   /**
-   * Starts no spare for a random time. A start takes a core for a second, and all nodes accept a trial at the same
-   * moment, so no node could take the work of the others. A missing current process does not wait.
+   * Starts no spare for a random time. All nodes accept a trial at the same moment, and a start takes a core for a
+   * second, which would delay answers on all nodes at once. A missing current process does not wait.
    */
   postponeSpare(): void {
     const { clock, random } = this.deps.world
