@@ -238,7 +238,7 @@ export const hostSchema = z
       .boolean()
       .default(true)
       .describe(
-        'Keeps a spare host process on each node that has had a worker, so that after a crash its workers are available again at once. Costs about 45 MB of memory. `aries dev` keeps none, and a node has none for up to 12 s after an accepted trial.',
+        'Keeps a spare host process on each node that has had a worker, so that after a crash its workers are available again at once. Costs about 45 MB of memory. `aries dev` keeps none. After an accepted trial, the next spare starts within 12 s.',
       ),
     freezeState: z
       .boolean()
