@@ -36,7 +36,7 @@ import { integer, ms, port } from './schema/values.ts'
 export const configSchema = z
   .strictObject({
     edition: integer(1, 2)
-      .default(1)
+      .default(2)
       .describe(
         'Chooses the defaults that programs could notice. `2` has the better defaults (docs/reference/editions.md).',
       ),

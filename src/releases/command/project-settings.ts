@@ -23,9 +23,9 @@ const SERVED = /^routes\.\d+\.(?:files|tryFiles)$/
 const PRIVATE_KEYS = /^keyFile$|^(?:certificate|.*\.tls|.*\.certificates\.\d+)\.key$/
 const SECRETS = /^key(?:\.\d+)?$|^admin\.password$|\.(?:sticky\.secret|externalAccount\.key)$/
 
-/** The settings that decide what travels, and what the command runs. An edition from a variable counts as the first, which leaves nothing out. */
+/** The settings that decide what travels, and what the command runs. */
 const OWN_SETTINGS = z.object({
-  edition: z.literal(Object.keys(EDITIONS).map(Number)).catch(1),
+  edition: z.literal(Object.keys(EDITIONS).map(Number)).catch(2),
   push: pushSchema
     .unwrap()
     .pick({ linkedFolders: true, sparePackages: true, before: true, check: true })
