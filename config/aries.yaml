@@ -8,9 +8,6 @@
 # need a restart. An invalid change is rejected, and the old configuration stays active.
 # `aries check` validates the file.
 
-# The better defaults: running responses finish, and applications get signals (docs/reference/editions.md).
-edition: 2
-
 # The members of the cluster.
 map: ./cluster.yaml
 

@@ -1,5 +1,4 @@
 # A message broker for the inner network. Each client returns to its server.
-edition: 2
 front: { tunnelIdleTimeoutMs: 3h }
 listeners:
   - tcp: "[::]:5672"

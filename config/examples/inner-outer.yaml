@@ -1,5 +1,4 @@
 # One application at two listeners. Only the inner one leads to its administration and to the dashboard.
-edition: 2
 listeners:
   - { name: outer, http: "[::]:80" }
   - { name: inner, http: 10.0.0.10:8080 }

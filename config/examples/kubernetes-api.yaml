@@ -1,5 +1,4 @@
 # Kubernetes API servers. TLS passes through, and the checks have their own.
-edition: 2
 accessLog: { file: stdout, tcp: true }
 listeners:
   - tcp: "[::]:6443"

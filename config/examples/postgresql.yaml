@@ -1,5 +1,4 @@
 # A PostgreSQL primary with replicas. An agent at port 8008, such as Patroni, tells the role of each server.
-edition: 2
 listeners:
   - { tcp: "[::]:5000", backend: primary }
   - { tcp: "[::]:5001", backend: replicas }

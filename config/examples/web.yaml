@@ -1,5 +1,4 @@
 # A web application with static files and HTTPS.
-edition: 2
 listeners:
   - http: "[::]:80"
   - { http: "[::]:443", tls: { certificates: [{ cert: shop.pem, key: shop.key }] } }

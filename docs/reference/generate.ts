@@ -7,7 +7,6 @@ import { type GeneratedFile, runGenerator } from '../generated.ts'
 import { figureFiles } from '../results/pages/pages.ts'
 import { cliPage } from './pages/cli-page.ts'
 import { configPage } from './pages/config-page.ts'
-import { editionsPage } from './pages/editions-page.ts'
 import { errorsPage } from './pages/errors-page.ts'
 import { httpApiPage } from './pages/http-api-page.ts'
 import { limitsPage } from './pages/limits-page.ts'
@@ -17,7 +16,6 @@ export function referenceFiles(): GeneratedFile[] {
   return [
     { file: target('cli.md'), text: cliPage() },
     { file: target('config.md'), text: configPage() },
-    { file: target('editions.md'), text: editionsPage() },
     { file: target('errors.md'), text: errorsPage() },
     { file: target('http-api.md'), text: httpApiPage() },
     { file: target('limits.md'), text: limitsPage() },

@@ -145,6 +145,12 @@ export class ConfigDocument {
     return Object.entries(section).map(([key, value]) => [[name, key], value])
   }
 
+  /** Takes a setting out of `data`. The fingerprint stays that of the file. */
+  remove(path: KeyPath): void {
+    this.#doc.deleteIn(path)
+    this.#data = undefined
+  }
+
   /** Adds a problem with the value at `path`, or with its key. */
   add(path: KeyPath, words: string, part?: 'key'): void {
     this.problems.addAt(this.file, this.locate(path, part), words, path)

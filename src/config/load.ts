@@ -8,7 +8,6 @@ import { Backends } from './backend-checks.ts'
 import { UPSTREAMS_MAX } from './backends.ts'
 import { checkClasses } from './class-checks.ts'
 import { ConfigDocument } from './document.ts'
-import { EDITIONS } from './edition.ts'
 import { currentEnvironment, environmentFile } from './environment.ts'
 import { foreignValueWarnings } from './foreign-values.ts'
 import { validate } from './issues.ts'
@@ -17,6 +16,7 @@ import { checkDoubles, type Listen, listenerListens } from './listens.ts'
 import { checkMap } from './map.ts'
 import { foreignPathHint } from './paths.ts'
 import { PROJECT_SETTING } from './project.ts'
+import { removeRetiredSettings } from './retired.ts'
 import { checkRoutes } from './route-checks.ts'
 import { type ListenerTls, nodeKeyOf, tlsOf } from './routes.ts'
 import { DEV, STDOUT } from './running.ts'
@@ -24,7 +24,7 @@ import { checkSchedules, schedulesByClass, schedulesIn } from './schedules.ts'
 import { resolveClasses } from './schema/classes.ts'
 import { listenerSchema } from './schema/listeners.ts'
 import { mapSchema } from './schema/map.ts'
-import { pushSettingsOf } from './schema/push.ts'
+import { linkedPathsOf } from './schema/push.ts'
 import { type Config, type ConfigFile, configSchema, type Listener } from './schema.ts'
 import { secretVariablesOf } from './secret-variables.ts'
 import { isAbsent, refuseStandalonePorts, standaloneMap } from './standalone.ts'
@@ -53,6 +53,8 @@ interface LoadOptions {
   readonly fingerprints?: Map<string, string>
   /** Texts to use in place of files, by absolute path. `${VAR}` is not replaced in them. */
   readonly texts?: ReadonlyMap<string, string>
+  /** The file is of a release that a cluster has accepted, so retired settings do not keep it from loading. */
+  readonly isStored?: boolean
   /** Set if the file belongs to a pushed release, which has neither data nor secrets. */
   readonly machine?: {
     /** They replace those of the file. */
@@ -90,6 +92,7 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
   const { machine } = options
   const dataPath: DataPath = machine?.dataPath ?? ((path) => resolve(folder, path))
   if (machine) document.keysFolder = machine.keysFolder
+  removeRetiredSettings(document, options)
   const valid = validate(configSchema, document)
   const named = document.setting('map')
   const mapFile = resolve(
@@ -171,12 +174,9 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
     ...userFiles.warnings,
   )
   const { key: _key, keyFile: _keyFile, ...settings } = parsed
-  const defaults = EDITIONS[parsed.edition]!
-  const { finishTimeoutMs = defaults.finishTimeoutMs } = parsed
   return {
     ...settings,
-    finishTimeoutMs,
-    push: pushSettingsOf(parsed.push, defaults),
+    push: { ...parsed.push, linkedFolders: linkedPathsOf(parsed.push.linkedFolders) },
     ...keys,
     secretVariables: [...secretVariablesOf(document), ...(machine?.secretVariables ?? [])],
     file: configFile,
@@ -209,7 +209,7 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
     schedules: resolveSchedules(parsed.schedules, folder),
     classes: resolveClasses(
       routes.classes,
-      { ...parsed.host, lifecycle: defaults.lifecycle, finishTimeoutMs },
+      { ...parsed.host, lifecycle: 'start-first', finishTimeoutMs: parsed.finishTimeoutMs },
       parsed.classes,
       schedulesByClass(parsed.schedules, added?.schedules),
     ),

@@ -27,19 +27,14 @@ import {
   poolSchema,
   releasesSchema,
 } from './schema/members.ts'
-import { type CodeStart, type PushedFiles, type PushSettings, pushSchema } from './schema/push.ts'
+import { type CodeStart, type PushedFiles, pushSchema } from './schema/push.ts'
 import { routeSchema } from './schema/routes.ts'
 import { schedulesSchema } from './schema/schedules.ts'
 import { type BackendSettings, backendsSchema } from './schema/upstreams.ts'
-import { integer, ms, port } from './schema/values.ts'
+import { ms, port } from './schema/values.ts'
 
 export const configSchema = z
   .strictObject({
-    edition: integer(1, 2)
-      .default(2)
-      .describe(
-        'Chooses the defaults that programs could notice. `2` has the better defaults (docs/reference/editions.md).',
-      ),
     map: z
       .string()
       .default('./cluster.yaml')
@@ -115,9 +110,9 @@ export const configSchema = z
         'What a node or front does when it serves far slower, or fails far more often, than its peers. `leave`: it hands over its workers or virtual IPs, and returns after a pause. `warn`: it stays in service, and is only named by `aries status` and the metrics (docs/reference/sick-members.md).',
       ),
     finishTimeoutMs: ms
-      .optional()
+      .default(300_000)
       .describe(
-        'Maximum time in milliseconds that running downloads, uploads and streamed responses get to finish in a deploy, a move, a drain, or a stop or restart of a member (docs/reference/running-work.md). Default: 5 minutes in edition 2, otherwise shorter limits.',
+        'Maximum time in milliseconds that running downloads, uploads and streamed responses get to finish in a deploy, a move, a drain, or a stop or restart of a member (docs/reference/running-work.md).',
       ),
     front: frontSchema,
     balance: balanceSchema,
@@ -206,11 +201,7 @@ export type ModuleName = string
 
 /** A validated configuration as the processes use it. All paths are absolute. */
 export interface Config
-  extends Omit<
-    ConfigFile,
-    'map' | 'classes' | 'key' | 'keyFile' | 'routes' | 'listeners' | 'push'
-  > {
-  readonly push: PushSettings
+  extends Omit<ConfigFile, 'map' | 'classes' | 'key' | 'keyFile' | 'routes' | 'listeners'> {
   routes: Route[]
   listeners: Listener[]
   /** The files of users that `routes` contain. */

@@ -1,5 +1,4 @@
 # The configuration of all members. A change replaces the pods one after another, like a new image.
-edition: 2
 map: ./cluster.yaml
 key: ${ARIES_CLUSTER_KEY}
 encryption: required

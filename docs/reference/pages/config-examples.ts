@@ -15,7 +15,7 @@ const https = (...lines: string[]): string =>
 
 /** By the name of the section. */
 export const EXAMPLES: Readonly<Record<string, string>> = {
-  'config/aries.yaml': `edition: 2\nlisteners:\n  - http: 0.0.0.0:8080\n${route()}`,
+  'config/aries.yaml': `listeners:\n  - http: 0.0.0.0:8080\n${route()}`,
   health: 'health: { path: /ready, expect: [200], intervalMs: 2s }',
   outliers: 'outliers: { consecutive5xx: 10, ejectionMs: 30s }',
   'backends.<name>': backend(

@@ -26,7 +26,7 @@ const pinSchema = z
 const lifecycleSchema = z
   .enum(['embedded', 'start-first', 'stop-first'])
   .describe(
-    'How a deploy or a move restarts an application of `workerFromNode` (docs/guides/applications.md). `start-first`: the new copy loads while the old copy serves. `stop-first`: the old copy exits first, and requests wait meanwhile. `embedded`: the application loads after the move, gets no signal, and cannot exit. Default: `start-first` in edition 2, otherwise `embedded`.',
+    'How a deploy or a move restarts an application of `workerFromNode` (docs/guides/applications.md). `start-first`: the new copy loads while the old copy serves. `stop-first`: the old copy exits first, and requests wait meanwhile. `embedded`: the application loads after the move, gets no signal, and cannot exit. Default: `start-first`.',
   )
 
 export type Lifecycle = z.output<typeof lifecycleSchema>

@@ -1,7 +1,7 @@
 /** How a pushed project runs on its machines. */
 import { posix } from 'node:path'
 import { z } from 'zod'
-import { type CommandLine, commandLine } from './command.ts'
+import { commandLine } from './command.ts'
 import { ms, quantity, text } from './values.ts'
 
 const LINKED_FOLDERS_MAX = 32
@@ -55,81 +55,23 @@ export const pushSchema = z
       .describe(
         'Folders that the code writes to, relative to the top of the project, such as `uploads`. They never travel. Each machine keeps its own in `releases.folder`, and every release links to them.',
       ),
-    workingDirectory: z
-      .enum(['release', 'member'])
-      .optional()
-      .describe(
-        'The working directory of tasks and workers: the top of their `release`, or that of the `member`. Default: `release` in edition 2, otherwise `member`.',
-      ),
     nodeEnv: text
-      .optional()
-      .describe(
-        '`NODE_ENV` of tasks and workers, unless the machine sets that variable. Default: `production` in edition 2, otherwise none.',
-      ),
+      .default('production')
+      .describe('`NODE_ENV` of tasks and workers, unless the machine sets that variable.'),
     keepAssetsMs: quantity('ms', 0, DAYS_30_MS)
-      .optional()
+      .default(86_400_000)
       .describe(
-        'How long after a push or rollback the fronts still serve the files that a bundler has made for the pages of the replaced release. With more than 0, they also serve those of the release on trial. Default: 24 hours in edition 2, otherwise 0.',
+        'How long after a push or rollback the fronts still serve the files that a bundler has made for the pages of the replaced release. With more than 0, they also serve those of the release on trial.',
       ),
     sparePackages: z
       .enum(['stay', 'travel'])
       .optional()
       .describe(
-        'What becomes of the packages that came only with Aries, or with `typescript` or `wrangler` in `devDependencies`, if nothing in the project seems to load them. Default: `stay` in edition 2 if the project has no `command` and no `before`, otherwise `travel`.',
-      ),
-    rollout: z
-      .enum(['parallel', 'serial'])
-      .optional()
-      .describe(
-        'Whether a push without a trial gives the new code to all nodes at once, or to one node after another. Default: `parallel` in edition 2, otherwise `serial`.',
-      ),
-    missingFiles: z
-      .enum(['ask', 'warn'])
-      .optional()
-      .describe(
-        'What the command does if the release lacks the files of a route that has traffic. Default: `ask` in edition 2, otherwise `warn`.',
+        'What becomes of the packages that came only with Aries, or with `typescript` or `wrangler` in `devDependencies`, if nothing in the project seems to load them. Default: `stay` if the project has no `command` and no `before`, otherwise `travel`.',
       ),
   })
   .prefault({})
   .describe('What applies only after `aries push` (docs/reference/releases.md).')
-
-/** `push` with the defaults of the edition. */
-export interface PushSettings extends PushDefaults {
-  readonly linkedFolders: string[]
-  readonly before: CommandLine | undefined
-  readonly beforeTimeoutMs: number
-  readonly check: CommandLine | undefined
-  readonly checkTimeoutMs: number
-}
-
-/** The settings whose defaults the edition chooses. */
-export interface PushDefaults {
-  readonly workingDirectory: 'release' | 'member'
-  readonly nodeEnv: string | undefined
-  readonly keepAssetsMs: number
-  readonly sparePackages: 'stay' | 'travel'
-  readonly rollout: 'parallel' | 'serial'
-  readonly missingFiles: 'ask' | 'warn'
-}
-
-export function pushSettingsOf(
-  written: z.output<typeof pushSchema>,
-  defaults: PushDefaults,
-): PushSettings {
-  return {
-    linkedFolders: linkedPathsOf(written.linkedFolders),
-    before: written.before,
-    beforeTimeoutMs: written.beforeTimeoutMs,
-    check: written.check,
-    checkTimeoutMs: written.checkTimeoutMs,
-    workingDirectory: written.workingDirectory ?? defaults.workingDirectory,
-    nodeEnv: written.nodeEnv ?? defaults.nodeEnv,
-    keepAssetsMs: written.keepAssetsMs ?? defaults.keepAssetsMs,
-    sparePackages: written.sparePackages ?? defaults.sparePackages,
-    rollout: written.rollout ?? defaults.rollout,
-    missingFiles: written.missingFiles ?? defaults.missingFiles,
-  }
-}
 
 /** Where the files of a pushed release lie on a front's machine. The paths have no symbolic links. */
 export interface PushedFiles {

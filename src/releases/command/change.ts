@@ -502,8 +502,7 @@ export class Change {
       })
     }
     const ms = this.#running('node', ({ hasModules }) => hasModules).length > 0 ? trialMs : 0
-    if (ms === 0 && this.#findings.get(nodes[0]!)!.rollout === 'parallel')
-      return switchCode({ cluster, nodes, admin, goesBack, isUrgent: false, signal })
+    if (ms === 0) return switchCode({ cluster, nodes, admin, goesBack, isUrgent: false, signal })
     if (ms > 0) return this.#putOnTrial(nodes, ms)
     const failure = await this.#deploy(nodes)
     if (failure !== undefined) refuse(failure)

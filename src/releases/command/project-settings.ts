@@ -3,12 +3,12 @@ import { existsSync } from 'node:fs'
 import { dirname, isAbsolute, join, relative, resolve, sep } from 'node:path'
 import { z } from 'zod'
 import { ConfigDocument } from '../../config/document.ts'
-import { EDITIONS } from '../../config/edition.ts'
 import { environmentFile } from '../../config/environment.ts'
 import { projectFolderOf } from '../../config/find.ts'
 import { validate } from '../../config/issues.ts'
 import { namedProjectFile, PROJECT_SETTING } from '../../config/project.ts'
 import { loadPlatform } from '../../config/project-platform.ts'
+import { removeRetiredSettings } from '../../config/retired.ts'
 import type { CommandLine } from '../../config/schema/command.ts'
 import { linkedPathsOf, pushSchema } from '../../config/schema/push.ts'
 import { URL_PASSWORD } from '../../config/secret-variables.ts'
@@ -25,7 +25,6 @@ const SECRETS = /^key(?:\.\d+)?$|^admin\.password$|\.(?:sticky\.secret|externalA
 
 /** The settings that decide what travels, and what the command runs. */
 const OWN_SETTINGS = z.object({
-  edition: z.literal(Object.keys(EDITIONS).map(Number)).catch(2),
   push: pushSchema
     .unwrap()
     .pick({ linkedFolders: true, sparePackages: true, before: true, check: true })
@@ -82,6 +81,7 @@ export async function readProjectSettings(configFile: string): Promise<ProjectSe
         document.add(path, `leads out of the project (${folder}); move the files into it`)
     }
   }
+  removeRetiredSettings(document)
   const own = validate(OWN_SETTINGS, document)
   if (!own || problems.count > 0) refuse(problems.toError().message)
   const linked = linkedPathsOf(own.push?.linkedFolders ?? [])
@@ -90,7 +90,7 @@ export async function readProjectSettings(configFile: string): Promise<ProjectSe
   )
   // A shell or a script of package.json may start any package.
   const runsPrograms = hasCommands || own.push?.before !== undefined
-  const usual = runsPrograms ? 'travel' : EDITIONS[own.edition]!.sparePackages
+  const usual = runsPrograms ? 'travel' : 'stay'
   const { sparePackages = usual } = own.push ?? {}
   for (const path of dataOf(document, folder, absolute)) leftOut.set(path, 'data')
   for (const path of linked) leftOut.set(join(folder, path), 'a linked folder')

@@ -76,7 +76,12 @@ async function examine(check: Check): Promise<Checked> {
   const pushed = check.isRollback ? undefined : await mapOf(folder, release)
   const map = pushed ? nextMap(active, pushed) : active
   const warnings: string[] = []
-  const loaded = await loadRelease(machine, folder, { release, map }, { warnings })
+  const loaded = await loadRelease(
+    machine,
+    folder,
+    { release, map },
+    { warnings, isStored: check.isRollback },
+  )
   const config = await withRunningCode(loaded, folder, serving?.code?.())
   const before = serving?.member.config
   await checkLasting(config, check)
@@ -99,11 +104,9 @@ async function examine(check: Check): Promise<Checked> {
   const lists = ({ map: members }: Pick<Config, 'map'>): boolean =>
     members[`${role}s`].some((member) => member.id === id)
   const changes = changesOf(serving, config)
-  const lost = await lostFiles(serving, config)
-  if (config.push.missingFiles === 'ask') changes.losses = [...changes.losses, ...lost]
-  else warnings.push(...lost.map((each) => `this removes ${each}, which has traffic`))
   const findings = {
     ...changes,
+    losses: [...changes.losses, ...(await lostFiles(serving, config))],
     storeProblem: getsFirstNodes ? await storeProblemOf(config, check.log) : undefined,
     warnings,
     restartNote: serving && restartNote(role, id, serving.member.started, config),
@@ -115,7 +118,7 @@ async function examine(check: Check): Promise<Checked> {
     addsModules,
     removesClasses: [...(before?.classes.keys() ?? [])].some((name) => !config.classes.has(name)),
     trialMs: config.deploy.trialMs,
-    rollout: config.push.rollout,
+    rollout: 'parallel' as const,
     beforeProblem: role === 'node' ? await beforeProblemOf(config) : undefined,
     withheldVariables: withheldVariablesOf(config),
     hasBefore: config.push.before !== undefined,

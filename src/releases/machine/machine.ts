@@ -9,6 +9,7 @@ import { currentEnvironment } from '../../config/environment.ts'
 import { validate } from '../../config/issues.ts'
 import { memberFiles, resolveKeys } from '../../config/keys.ts'
 import { loadConfig } from '../../config/load.ts'
+import { removeRetiredSettings } from '../../config/retired.ts'
 import { mapSchema } from '../../config/schema/map.ts'
 import { type ClusterMap, type Config, configSchema } from '../../config/schema.ts'
 import { secretVariablesOf } from '../../config/secret-variables.ts'
@@ -103,6 +104,7 @@ export async function readMachine({ file, mapFile: named }: MachineSource): Prom
 }
 
 function refuseProjectSettings(document: ConfigDocument): void {
+  removeRetiredSettings(document)
   const words =
     'has no effect in the configuration of a machine; move it to the configuration of the project'
   for (const [name, value] of Object.entries(Object(document.data))) {
@@ -157,6 +159,7 @@ export async function loadRelease(
       ? resolve(data)
       : join(machine.folder!, posix.resolve('/', dirname(path), data))
   const config = await loadConfig(join(root, path), {
+    isStored: true,
     ...options,
     mapFile: map.file,
     ...(map.isStandalone && { texts: new Map([[map.file, JSON.stringify(map.map)]]) }),
@@ -174,7 +177,7 @@ export async function loadRelease(
   for (const file of [config.accessLog?.file, ...sockets]) {
     if (file?.startsWith(machine.folder! + sep)) ensureFolder(dirname(file))
   }
-  const { linkedFolders, workingDirectory, nodeEnv, keepAssetsMs } = config.push
+  const { linkedFolders, nodeEnv, keepAssetsMs } = config.push
   const folders = config.jobs.folders.map((each) =>
     (each + sep).startsWith(root + sep) ? folder.current + each.slice(root.length) : each,
   )
@@ -182,7 +185,7 @@ export async function loadRelease(
     ...config,
     release,
     codeRelease: release,
-    codeStart: { cwd: workingDirectory === 'release' ? root : undefined, nodeEnv },
+    codeStart: { cwd: root, nodeEnv },
     pushedFiles: {
       root,
       links: linkedFolders.map((path) => join(root, path)),

@@ -86,8 +86,8 @@ export interface Findings {
   readonly hasModules: boolean
   readonly addsModules: boolean
   readonly trialMs: number
-  /** Absent: the member runs 0.7.0. */
-  readonly rollout?: 'parallel' | 'serial'
+  /** Only the `aries push` of 0.9.0 reads it, and would otherwise deploy to one node after another. */
+  readonly rollout?: 'parallel'
   /** A staged release keeps the classes that it removes, so only the accepted release shows who misses them. */
   readonly removesClasses?: boolean
   /** Why this node cannot run `push.before`. */

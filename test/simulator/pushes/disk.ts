@@ -103,7 +103,6 @@ export function loaderOf(world: PushWorld, disk: Disk): Loader {
       needsDeploy,
       lacksMap: false,
       hasModules: true,
-      rollout: catalog.get(release).code % 2 === 0 ? 'parallel' : 'serial',
     }
     return { findings, map: undefined, isBehind } as never
   }

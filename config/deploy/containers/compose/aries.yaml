@@ -1,5 +1,4 @@
 # The configuration of the containers. Members apply a change at once.
-edition: 2
 map: ./cluster.yaml
 key: ${ARIES_CLUSTER_KEY}
 encryption: required

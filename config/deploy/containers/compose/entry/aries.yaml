@@ -1,5 +1,4 @@
 # The service `entry`, which keeps the published port open while a front is replaced.
-edition: 2
 listeners:
   - tcp: 0.0.0.0:8080
     upstreams: [tcp://f1:8080, tcp://f2:8080]

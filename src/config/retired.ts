@@ -1,0 +1,92 @@
+/**
+ * The settings that Aries 0.7.0 to 0.9.0 had, and that the schema lacks. The list opens stored data: a pushed release
+ * contains its configuration, which nobody can edit.
+ */
+import type { ConfigDocument } from './document.ts'
+import { valueAt } from './issues.ts'
+import type { KeyPath } from './text/problems.ts'
+
+type RetiredSetting = {
+  /** `*` stands for each name of a section. */
+  readonly path: readonly string[]
+  /** What Aries does, whatever the setting asks for. */
+  readonly behaviour: string
+  /** The upgrade step. */
+  readonly step: string
+} & (
+  | {
+      /** The whole setting is retired, and this value asks for what Aries does. */
+      readonly harmlessValue: string
+    }
+  | {
+      /** The setting is in the schema, and only this value is retired. */
+      readonly retiredValue: string
+    }
+)
+
+const RETIRED_SETTINGS: readonly RetiredSetting[] = [
+  {
+    path: ['edition'],
+    harmlessValue: '2',
+    behaviour: 'the defaults are those of `edition: 2`',
+    step: 'follow the upgrade steps of 0.10.0 in CHANGELOG.md, and remove the setting',
+  },
+  {
+    path: ['push', 'workingDirectory'],
+    harmlessValue: 'release',
+    behaviour: 'tasks and workers work in their release, which is read-only',
+    step: 'list the folders that they write to in `push.linkedFolders`, move the files there as CHANGELOG.md says for 0.10.0, and remove the setting',
+  },
+  {
+    path: ['push', 'rollout'],
+    harmlessValue: 'parallel',
+    behaviour: 'a push without a trial gives the new code to all nodes at once',
+    step: 'remove the setting, and push with a trial if a share of the traffic should meet the code first',
+  },
+  {
+    path: ['push', 'missingFiles'],
+    harmlessValue: 'ask',
+    behaviour: 'a push asks before it takes the files of a busy route away',
+    step: 'remove the setting, and push with `--yes` where nobody can answer',
+  },
+]
+
+/** A retired setting that asks for something that Aries does not do. */
+export interface UnmetSetting extends Pick<RetiredSetting, 'behaviour' | 'step'> {
+  readonly path: KeyPath
+}
+
+/**
+ * Takes the retired settings out of a document, so that the schema does not meet them. Unless the document is of a
+ * stored release, each of those returned is also added to its problems.
+ */
+export function removeRetiredSettings(
+  document: ConfigDocument,
+  { isStored = false } = {},
+): UnmetSetting[] {
+  const unmet: UnmetSetting[] = []
+  for (const setting of RETIRED_SETTINGS) {
+    const { behaviour, step } = setting
+    for (const path of pathsIn(document.data, setting.path)) {
+      const value = String(valueAt(document.data, path)).trim()
+      if ('retiredValue' in setting && value !== setting.retiredValue) continue
+      // Where variables are not replaced, only the members can judge the value.
+      const isHarmless =
+        'harmlessValue' in setting && (value === setting.harmlessValue || value.includes('${'))
+      if (!isHarmless) {
+        unmet.push({ path, behaviour, step })
+        if (!isStored) document.add(path, `is retired, and ${behaviour}; ${step}`)
+      }
+      document.remove(path)
+    }
+  }
+  return unmet
+}
+
+/** The paths of `data` that fit the pattern. */
+function pathsIn(data: unknown, [first, ...rest]: readonly string[]): KeyPath[] {
+  if (first === undefined) return [[]]
+  return Object.entries(Object(data))
+    .filter(([key]) => first === '*' || key === first)
+    .flatMap(([key, value]) => pathsIn(value, rest).map((path) => [key, ...path]))
+}
