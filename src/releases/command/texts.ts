@@ -61,7 +61,7 @@ export function changeLines(byMember: ByMember, files: FileChanges | undefined):
     ...(['added', 'changed', 'removed'] as const).flatMap((how): [string, readonly string[]][] => [
       [`files ${how}`, files?.[how] ?? []],
       [`routes ${how}`, joined(({ routes }) => routes[how])],
-      [`commands ${how}`, joined(({ commands }) => commands?.[how] ?? [])],
+      [`commands ${how}`, joined(({ commands }) => commands[how])],
     ]),
     ['settings changed', joined(({ settings }) => settings)],
     ['members removed', [...byMember].filter(([, { leaves }]) => leaves).map(([{ id }]) => id)],

@@ -25,7 +25,6 @@ const inputSchema = z.object({
   isOver: z.boolean().default(false),
   isRollback: z.boolean().default(false),
   isHeld: z.boolean().default(false),
-  knowsPushCommands: z.boolean().default(false),
   job: z.string().optional(),
   text: z.string().max(COMMAND_TEXT_LENGTH_MAX).default(''),
   from: z.int().min(0).optional(),
@@ -60,14 +59,7 @@ const JSON_STEPS: {
   adopt: (follower, { ledger }) => follower.copy.adopt(ledger ?? malformed()).then(() => ({})),
   giveway: (follower) => follower.giveWay().then(() => ({})),
   fetch: async (follower, { release }) => ({ warning: await follower.fetch(release) }),
-  check: async (follower, { token, release, isRollback, knowsPushCommands }) => {
-    const findings = await follower.check(token, release, isRollback)
-    if ((findings.hasBefore || findings.hasCheck) && !isRollback && !knowsPushCommands)
-      refuse(
-        'the release has `push.before` or `push.check`, which this `aries push` is too old to run; upgrade Aries on the computer that pushes',
-      )
-    return findings
-  },
+  check: (follower, { token, release, isRollback }) => follower.check(token, release, isRollback),
   runbefore: async ({ before }, { release, job, text }) => {
     await before.start(release, jobId(job), text)
     return {}

@@ -260,7 +260,7 @@ function isIntact(root: string, entry: Entry, { linked = [] }: Manifest): boolea
   try {
     const stats = fs.lstatSync(at)
     if (kind === 'folder') return stats.isDirectory()
-    // A member of 0.7.0 builds a release without the links to its linked folders, so code may have put its data there.
+    // Stored data: a release that 0.7.0 has built has folders in place of these links, and code may have written there.
     return linked.includes(path) || fs.readlinkSync(at) === content
   } catch {
     return false

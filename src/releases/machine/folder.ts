@@ -120,10 +120,7 @@ export class ReleaseFolder {
     return join(dirname(this.path), path)
   }
 
-  /**
-   * The shards of a front read this folder, so that a push need not give them another configuration before its trial.
-   * A front of 0.8.0 has `MEMBER.assets.json` instead, which says too little, and which it writes anew at each start.
-   */
+  /** The shards of a front read this folder, so that a push need not give them another configuration before its trial. */
   get keptFolder(): string {
     return join(this.path, `${this.#member}.kept`)
   }

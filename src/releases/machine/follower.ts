@@ -56,7 +56,7 @@ interface Stage {
   /** See `Migrations`. */
   readonly isBehind: boolean
   readonly before: Config
-  /** Undefined: the command is of 0.7.0, and expects that only it changes the ledger. */
+  /** Undefined: the member is a front, which never changes the ledger for a push. */
   readonly terms: Terms | undefined
 }
 

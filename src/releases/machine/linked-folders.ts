@@ -26,7 +26,7 @@ export async function checkLinkedFolders(
   const { linked = [] } = await releases.summaryOf(config.release!)
   if (linked.join() !== linkedFolders.join())
     refuse(
-      'push.linkedFolders: the release has no links for these folders; push with Aries 0.8.0 or later, and use no variables there',
+      'push.linkedFolders: the release has no links for these folders; use no variables there, and push again',
     )
   if (dirname(releases.path) !== (await realpath(machine.folder!)))
     refuse(

@@ -1,7 +1,7 @@
 /**
  * What a cluster has decided about its releases. Each change is a compare-and-set of the whole ledger at one place: the
  * store, or without one the first member. So of two copies with one `origin`, the one with the higher `version` is right.
- * Members of 0.7.0 drop the fields that they do not know, and refuse further values of `kind` and `outcome`. Pure.
+ * A running member of 0.9.0 drops the fields that it does not know, and expects no further `kind` or `outcome`. Pure.
  */
 import { isDeepStrictEqual } from 'node:util'
 import { z } from 'zod'
@@ -20,7 +20,7 @@ const attemptSchema = z.object({
   kind: z.enum(['push', 'rollback']),
   release: name,
   atMs: z.number(),
-  /** Absent: it still runs, was interrupted, or is of 0.7.0. */
+  /** Absent: it still runs, was interrupted, or is stored data of 0.7.0. */
   endedAtMs: z.number().optional(),
   by: z.string(),
   commit: z.string().optional(),
@@ -74,7 +74,7 @@ export const termsSchema = z.object({
   lacksMap: z.boolean(),
   /** A deploy has shown that the release reads all stored states. */
   readsAllStates: z.boolean(),
-  /** A front has yet to try the configuration, so no node accepts the release. Nodes of 0.8.0 ignore this field. */
+  /** A front has yet to try the configuration, so no node accepts the release. */
   awaitsFronts: z.boolean().optional(),
 })
 
@@ -88,7 +88,7 @@ export const EMPTY_LEDGER: Ledger = { version: 0, kept: [], history: [] }
 
 /**
  * Orders the copies of a ledger. A store that has lost a decision may give its version a second time. An acceptance then
- * wins, because states may have been migrated for it. The copy of a member that has run 0.8.0 lacks `openJob`, and loses.
+ * wins, because states may have been migrated for it. A copy that 0.8.0 has stored lacks `openJob`, and loses.
  */
 export function rankOf({ version, history, openJob }: Ledger): number {
   const last = history.at(-1)

@@ -48,7 +48,7 @@ export interface MemberState {
   /** It serves what its ledger says. */
   readonly isSettled: boolean
   readonly isReady: boolean
-  /** It knows the setting `command`. A member of 0.8.0 does not. */
+  /** Always true. The `aries push` of 0.9.0 expects it, and otherwise refuses a release with a `command`. */
   readonly knowsCommands?: boolean
   /** See `NodeCode`. */
   readonly copyFailure?: string | undefined
@@ -58,17 +58,16 @@ export interface MemberState {
   readonly trouble?: string | undefined
   /** Why its disk does not have its ledger. */
   readonly unsaved?: string | undefined
-  /** The releases on its machine. Absent: the member runs 0.7.0. */
-  readonly releases?: readonly string[]
-  /** It knows `push.before` and `push.check`. A member of 0.8.0 does not. */
+  /** The releases on its machine. */
+  readonly releases: readonly string[]
+  /** Always true. The `aries push` of 0.9.0 expects it, and otherwise refuses `push.before` and `push.check`. */
   readonly knowsPushCommands?: boolean
 }
 
 /** What a member that has no objection says of a release. */
 export interface Findings {
   readonly routes: { added: string[]; changed: string[]; removed: string[] }
-  /** Absent: the member runs 0.8.0. */
-  readonly commands?: Findings['routes']
+  readonly commands: Findings['routes']
   readonly settings: readonly string[]
   /** Routes and listeners with traffic that the release removes. */
   readonly losses: readonly string[]
@@ -116,10 +115,11 @@ export interface Steps {
   /** The compare-and-set. With `asksStore`, a member that has no store any more refuses. */
   decide(input: { ledger: Ledger; asksStore?: boolean }): { isWritten: boolean }
   adopt(input: { ledger: Ledger }): object
-  /** A node ends its running deploy or trial, and then answers. A member of 0.7.0 refuses the step. */
+  /** A node ends its running deploy or trial, and then answers. */
   giveway(input: OfPush): object
   /** `warning`: the machine has the release, but not as it was pushed. */
   fetch(input: OfPush): { warning?: string | undefined }
+  /** A running member of 0.9.0 expects `knowsPushCommands`, and otherwise refuses `push.before` and `push.check`. */
   check(input: OfPush & { isRollback: boolean; knowsPushCommands?: boolean }): Findings
   /** A node starts `push.before` of the release, unless the store has this job already. `text`: see `PushJob`. */
   runbefore(input: OfPush & { job: string; text: string }): object
@@ -134,7 +134,7 @@ export interface Steps {
   stage(input: OfPush & { terms?: Terms }): object
   unstage(input: OfPush): object
   traffic(input: OfPush): TrafficCounts & { isStaged: boolean; stopPhase?: StopPhase | undefined }
-  /** The deleted files that a front still serves. A member of 0.8.0 refuses the step. */
+  /** The deleted files that a front still serves. */
   kept(input: object): { files: readonly string[] }
 }
 
@@ -219,11 +219,6 @@ export class StepClient {
       const error = fromBody(await response.body.json().catch(() => undefined))
       if (response.statusCode === 401 && triesLeft > 1 && !(body instanceof Readable)) {
         this.#tokens.push(this.#tokens.shift()!)
-      } else if (error?.code === 'ARIES_E_NO_ENDPOINT') {
-        throw new AriesError(
-          'ARIES_E_RELEASE_REFUSED',
-          'the member runs an Aries older than 0.7.0; upgrade it',
-        )
       } else
         throw (
           error ??

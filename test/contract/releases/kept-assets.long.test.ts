@@ -1,5 +1,5 @@
 /** Which deleted files the fronts still serve to open pages, and to whom. */
-import { renameSync, rmSync, writeFileSync } from 'node:fs'
+import { renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import t from 'tap'
 import { startAries } from '../../helpers/aries.ts'
@@ -112,19 +112,17 @@ for (const [name, [before, after, answer]] of Object.entries(CHANGES)) {
   })
 }
 
-await t.test('a front needs nothing but the releases, and trusts no list of 0.8.0', async (t) => {
+await t.test('a front needs nothing but the releases', async (t) => {
   configure([{ path: '/members/*', ...OTHER }, SITE])
   const chunk = build('assets', { 'dist/members/index-C7g2bY1d.js': "import('./a-Dk29xQ7b.js')" })
   fleet.write({ 'dist/members/a-Dk29xQ7b.js': 'for members' })
-  const release = await fleet.push('--yes')
+  await fleet.push('--yes')
   configure()
   build()
   await fleet.push('--yes')
-  await restart(() => {
-    rmSync(fleet.pathOn('a', 'releases/f1.kept'), { recursive: true, force: true })
-    const list = [{ release, endedAtMs: Date.now(), rules: [] }]
-    writeFileSync(fleet.pathOn('a', 'releases/f1.assets.json'), JSON.stringify(list))
-  })
+  await restart(() =>
+    rmSync(fleet.pathOn('a', 'releases/f1.kept'), { recursive: true, force: true }),
+  )
   t.equal(await get(web, chunk), 'chunk')
   t.equal(await get(web, '/members/a-Dk29xQ7b.js'), '404')
 })
