@@ -53,7 +53,7 @@ export class Players {
 
   async #atRate(key: string, query: string, perSecond: number): Promise<void> {
     let open = 0
-    for (let dueMs = performance.now(); !this.#isOver; ) {
+    for (let dueMs = performance.now(); !this.#isOver;) {
       if (open < OPEN_MAX) {
         open++
         void this.#ask(key, query).then(() => open--)

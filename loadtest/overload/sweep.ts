@@ -104,7 +104,7 @@ async function offer(
         end('left')
       }, TARGET_MS)
     })
-  for (let atMs = 0; atMs < END_MS; ) {
+  for (let atMs = 0; atMs < END_MS;) {
     const earlyMs = beganMs + atMs - performance.now()
     if (earlyMs > 0) await sleep(earlyMs)
     sent.push(send(atMs))

@@ -37,7 +37,7 @@ export async function steadyP99(load: Load): Promise<number> {
   }
   const beganMs = performance.now()
   const count = load.perSecond * load.seconds
-  for (let sent = 0; sent < count; ) {
+  for (let sent = 0; sent < count;) {
     const dueMs = beganMs + (sent * 1_000) / load.perSecond
     const socket = dueMs <= performance.now() ? idle.shift() : undefined
     if (socket === undefined) await setTimeout(1)

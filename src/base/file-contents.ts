@@ -117,7 +117,7 @@ function changeTimeOf({ mtimeMs, ctimeMs }: BigIntStats): number {
 async function hashOf(handle: FileHandle, bytes: number, inTurn: InTurn): Promise<string> {
   const digest = createHash('sha256')
   const piece = Buffer.allocUnsafe(PIECE_BYTES)
-  for (let at = 0; at < bytes; ) {
+  for (let at = 0; at < bytes;) {
     const { bytesRead } = await inTurn(() =>
       handle.read(piece, 0, Math.min(PIECE_BYTES, bytes - at), at),
     )

@@ -58,7 +58,7 @@ export function openTemporary(flags: 'ax+' | 'wx+' = 'wx+'): number {
 
 /** Writes all of the bytes. A nearly full disk takes only a part at a time. */
 export function writeAll(file: number, bytes: Uint8Array, position: number): void {
-  for (let done = 0; done < bytes.length; ) {
+  for (let done = 0; done < bytes.length;) {
     done += writeSync(file, bytes, done, bytes.length - done, position + done)
   }
 }

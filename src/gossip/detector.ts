@@ -231,7 +231,7 @@ export class Detector {
     const eligible = new Set(candidates)
     const targets: string[] = []
     // At most two refills: first the rest of the old order, then a new one.
-    for (let refills = 0; targets.length < count && refills < 2; ) {
+    for (let refills = 0; targets.length < count && refills < 2;) {
       const id = this.#order.pop()
       if (id === undefined) {
         this.#order = sample(this.#parts.random, candidates, candidates.length)

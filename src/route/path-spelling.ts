@@ -178,7 +178,7 @@ function decodeLeniently(path: string): string {
     .replace(/(?:%[89a-f][\da-f])+/gi, (run) => {
       const bytes = Buffer.from(run.replaceAll('%', ''), 'hex')
       let out = ''
-      for (let at = 0; at < bytes.length; ) {
+      for (let at = 0; at < bytes.length;) {
         const [code, length] = codeAt(bytes, at)
         out += encodeCode(code)
         at += length

@@ -340,7 +340,7 @@ t.test('triggers fire at the times that they have at Cloudflare', async (t) => {
   }
   for (const [cron, wanted] of Object.entries(times)) {
     const found: string[] = []
-    for (let atMs = Date.UTC(2027, 0, 1); found.length < wanted.length; ) {
+    for (let atMs = Date.UTC(2027, 0, 1); found.length < wanted.length;) {
       atMs = nextTimeMs(cronRule(cron), atMs, atMs)!
       if (await isDue(cron, atMs)) found.push(new Date(atMs).toISOString().slice(5, 16))
     }

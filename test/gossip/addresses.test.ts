@@ -72,7 +72,7 @@ t.test('resolves names again, and sooner for missing members', async () => {
     },
   }
   const pass = (ms: number): void => {
-    for (const untilMs = nowMs + ms; due && due.atMs <= untilMs; ) {
+    for (const untilMs = nowMs + ms; due && due.atMs <= untilMs;) {
       nowMs = due.atMs
       due.fire()
     }

@@ -132,7 +132,7 @@ export class Bench {
     mute: readonly string[] = [],
   ): TurnOutput[] {
     const said: TurnOutput[] = []
-    for (const untilMs = this.nowMs + durationMs; this.nowMs < untilMs; ) {
+    for (const untilMs = this.nowMs + durationMs; this.nowMs < untilMs;) {
       const now = this.pass(1)
       said.push(...now)
       for (const { to, packet } of now) {

@@ -51,7 +51,7 @@ class Targets {
   /** `msOf` a slot: how long it takes; negative: it fails after so long. Counts anew. */
   run(forMs: number, msOf: (slot: number) => number): void {
     this.sentTo.fill(0)
-    for (const untilMs = this.nowMs + forMs; this.nowMs < untilMs; ) {
+    for (const untilMs = this.nowMs + forMs; this.nowMs < untilMs;) {
       const slot = this.pick()
       this.sentTo[slot]! += 1
       const ms = msOf(slot)

@@ -94,7 +94,7 @@ async function spoilt<T>(folder: string, bug: Bug, run: () => Promise<T>): Promi
 /** The violation of the first seed that fails with the bug, and passes without it. */
 async function searchSeeds(folder: string, search: Search): Promise<string | undefined> {
   const { seedsMax = SEEDS_MAX } = search
-  for (let from = 1; from <= seedsMax; ) {
+  for (let from = 1; from <= seedsMax;) {
     const found = await firstFailure(folder, search, from, seedsMax)
     if (found === undefined) break
     const { seed, violation } = found

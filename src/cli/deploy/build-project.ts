@@ -77,7 +77,7 @@ export async function runBuildCommand(
 /** `PATH` with the commands of installed packages, as `npm run` sets it. */
 function pathFrom(folder: string): string {
   const folders = [join(folder, 'node_modules/.bin')]
-  for (let at = folder; at !== dirname(at); ) {
+  for (let at = folder; at !== dirname(at);) {
     at = dirname(at)
     folders.push(join(at, 'node_modules/.bin'))
   }

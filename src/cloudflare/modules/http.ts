@@ -32,7 +32,7 @@ export class Server extends http.Server {
     let port = Number(typeof first === 'object' ? (first as AddressInfo | null)?.port : first)
     if (servers.has(port))
       throw failure('EADDRINUSE', `another server of this project already listens on port ${port}`)
-    if (!port) for (port = FIRST_FREE_PORT; servers.has(port); ) port++
+    if (!port) for (port = FIRST_FREE_PORT; servers.has(port);) port++
     this.#port = port
     servers.set(port, this)
     const ready = args.at(-1)

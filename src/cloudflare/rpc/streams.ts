@@ -42,7 +42,7 @@ export class ReadEnd extends StreamEnd {
   async read(): Promise<Read> {
     this.#reader ??= this.#stream!.getReader()
     const chunks: unknown[] = []
-    for (let bytes = 0; bytes < READ_BYTES; ) {
+    for (let bytes = 0; bytes < READ_BYTES;) {
       this.#next ??= this.#reader.read()
       const read = await (chunks.length === 0
         ? this.#next

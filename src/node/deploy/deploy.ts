@@ -356,7 +356,7 @@ export class Deploy {
     const released = new Promise<true>((resolve) => {
       this.#endHold = () => resolve(true)
     })
-    for (let idleMs = 0; idleMs < HOLD_MS; ) {
+    for (let idleMs = 0; idleMs < HOLD_MS;) {
       if (await Promise.race([released, sleep(world.clock, HOLD_CHECK_MS)])) break
       const othersDeploy = member.gossip
         .members()

@@ -645,7 +645,7 @@ export class Change {
     const starts = isAccepted && first.isWaiting
     let lastDelay: string | undefined
     let why = 'the member did not switch to the release in time; see `aries status`'
-    for (const endMs = performance.now() + SETTLE_MS_MAX; performance.now() < endMs; ) {
+    for (const endMs = performance.now() + SETTLE_MS_MAX; performance.now() < endMs;) {
       try {
         await client.call('adopt', { ledger })
         if (isAccepted && this.#findings.get(member)!.leaves) return undefined

@@ -69,7 +69,7 @@ export async function tryOnFront(trial: FrontTrial): Promise<void> {
   remark(
     `${front.id} tries the configuration for ${milliseconds(durationMs)}, before the other fronts get it`,
   )
-  for (const endMs = performance.now() + durationMs; performance.now() < endMs || isHeld(); ) {
+  for (const endMs = performance.now() + durationMs; performance.now() < endMs || isHeld();) {
     await sleep(ROUND_MS, undefined, { signal })
     const now = await read()
     if (stopped.has(front)) return tryOnOthers()

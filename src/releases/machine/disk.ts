@@ -101,7 +101,7 @@ export class Draft {
     let { done, hasFlushFailed = false } = progress
     let file: ArrivingFile | undefined
     const write = (chunk: Buffer): void => {
-      for (let rest = chunk; rest.length > 0 || missing[done]?.[2] === 0; ) {
+      for (let rest = chunk; rest.length > 0 || missing[done]?.[2] === 0;) {
         const entry =
           missing[done] ?? refuse('more data has arrived than the release contains; push again')
         file ??= new ArrivingFile(this.#draft, entry)

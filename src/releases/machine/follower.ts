@@ -251,7 +251,7 @@ export class Follower {
   async giveWay(): Promise<void> {
     const code = this.#serving?.code
     // Another deploy may have waited for the running one.
-    for (const endMs = performance.now() + GIVE_WAY_MS_MAX; performance.now() < endMs; ) {
+    for (const endMs = performance.now() + GIVE_WAY_MS_MAX; performance.now() < endMs;) {
       if (!code?.().isDeploying) return
       code().giveWay()
       await sleep(POLL_MS)

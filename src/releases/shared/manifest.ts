@@ -159,7 +159,7 @@ export function* contentsOf(folder: string, entries: readonly Entry[]): Generato
   for (const [path, , bytes] of entries) {
     const file = openSync(join(folder, path), 'r')
     try {
-      for (let left = bytes; left > 0; ) {
+      for (let left = bytes; left > 0;) {
         const read = readSync(file, chunk, filled, Math.min(left, CHUNK_BYTES - filled), null)
         if (read === 0)
           refuse(`${path} has changed while the release was being sent; run the command again`)

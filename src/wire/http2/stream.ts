@@ -324,7 +324,7 @@ export class Stream implements Sender {
     const { sink } = this.#session.writer
     const queue = this.#queue!
     let count = 0
-    for (let left = bytes; left > 0; ) {
+    for (let left = bytes; left > 0;) {
       const piece = queue[count]!
       if (piece.length <= left) count++
       else queue[count] = piece.subarray(left)

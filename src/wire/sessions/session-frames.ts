@@ -88,7 +88,7 @@ export class FrameBatch {
   take(): Buffer | undefined {
     const out: Buffer[] = []
     const send = (frame: Frame | DataFrame): void => void out.push(encodeFrame(frame))
-    for (let at = 0; at < this.#frames.length; ) {
+    for (let at = 0; at < this.#frames.length;) {
       const frame = this.#frames[at]!
       if (!Buffer.isBuffer(frame) && this.acceptsDataFrames) at = this.#sendMessages(at, send)
       else {

@@ -76,7 +76,7 @@ t.test('state shows a large state in parts', async (t) => {
     /… more entries: aries state order\/many --after n/,
   )
   const seen: string[] = []
-  for (let after: string | null = 'a'; after !== null; ) {
+  for (let after: string | null = 'a'; after !== null;) {
     const page: Page = await operator.parses<Page>('state', 'order/many', '--after', after)
     t.ok(JSON.stringify(page).length < 150_000)
     seen.push(...page.entries.map(({ name }) => name))

@@ -208,7 +208,7 @@ t.test('virtual addresses on real networks', { skip }, async (t) => {
     let isOver = false
     const agents = [new Agent({ keepAlive: true }), false, false, false]
     const clients = agents.map(async (agent, i) => {
-      for (await sleep((i * SLOW_MS) / agents.length); !isOver; ) {
+      for (await sleep((i * SLOW_MS) / agents.length); !isOver;) {
         outcomes.add(await ask('/slow', { method: 'POST', agent }).then(text).catch(String))
       }
     })

@@ -64,7 +64,7 @@ for (const forwarder of FORWARDERS) {
       // On a slow machine a close may come too late to count, and the front has to learn it again.
       await until('none fails for longer than the front watches a connection', async () => {
         const statuses = new Set<number>()
-        for (const endMs = performance.now() + 900; performance.now() < endMs; )
+        for (const endMs = performance.now() + 900; performance.now() < endMs;)
           statuses.add((await send()).status)
         return !statuses.has(502)
       })

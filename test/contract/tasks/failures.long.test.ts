@@ -13,14 +13,14 @@ const FAILURES: Record<string, [script: () => unknown, logged: RegExp]> = {
 }
 const HOGS: Record<string, () => unknown> = {
   heap: () => {
-    for (const all = []; ; ) all.push({ at: all.length, text: `item ${all.length}` } as unknown)
+    for (const all = []; ;) all.push({ at: all.length, text: `item ${all.length}` } as unknown)
   },
   // It doubles its table at once: far beyond the limit in one allocation.
   map: () => {
-    for (const map = new Map(); ; ) map.set(map.size, 0)
+    for (const map = new Map(); ;) map.set(map.size, 0)
   },
   buffers: () => {
-    for (const all = []; ; ) all.push(Buffer.alloc(4_000_000, 1))
+    for (const all = []; ;) all.push(Buffer.alloc(4_000_000, 1))
   },
 }
 const MODULES = {

@@ -22,7 +22,7 @@ t.test('new tasks that wait share a thread, although none of their first runs en
 t.test('long answers share a thread, although the first run in each thread computes', async (t) => {
   const answer = (): Promise<void> => {
     const thread = globalThis as { hasCompiled?: boolean }
-    for (const before = process.threadCpuUsage(); !thread.hasCompiled; ) {
+    for (const before = process.threadCpuUsage(); !thread.hasCompiled;) {
       const { user, system } = process.threadCpuUsage(before)
       thread.hasCompiled = user + system > 25_000
     }
@@ -38,7 +38,7 @@ t.test('long answers share a thread, although the first run in each thread compu
 t.test('a task that computes runs alone, and so many as the queue takes wait for it', async (t) => {
   const [light, computes] = [app.task('light'), app.task('computes')]
   const compute = () => {
-    for (const before = process.threadCpuUsage(); ; ) {
+    for (const before = process.threadCpuUsage(); ;) {
       const { user, system } = process.threadCpuUsage(before)
       if (user + system > 25_000) return process.getBuiltinModule('node:worker_threads').threadId
     }

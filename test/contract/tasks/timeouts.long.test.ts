@@ -38,7 +38,7 @@ t.test('a thread that loops is ended with its streams, and others take its place
   await until('the task has got as far as its loop', async () => {
     const answer = await app.task('loops').ask(async ({ workers }) => {
       await (await workers.get<Feed>('feed', 'a').call.values()).getReader().read()
-      for (note('loops'); ; );
+      for (note('loops'); ;);
     })
     t.match(answer, timeout)
     return app.notes('loops').length > 0

@@ -27,7 +27,7 @@ t.test('counts, logs and shows a limit of a worker', async (t) => {
 
 t.test('counts a host that a full heap has ended', async () => {
   await app.worker('hungry').ask(() => {
-    for (const kept = []; ; ) kept.push(Array.from({ length: 1_000_000 }))
+    for (const kept = []; ;) kept.push(Array.from({ length: 1_000_000 }))
   })
   await app.measures('aries_limit_reached_total', 'host.memoryMb', 1)
 })

@@ -64,7 +64,7 @@ t.test('the processes of a node end with it, also if a task never does', async (
   const processes = [await app.process('host'), await app.process('pool')]
   await app.task('task').run(() => {
     setTimeout(() => {
-      for (note('loops'); ; );
+      for (note('loops'); ;);
     }, 20)
   })
   await app.noted('loops')

@@ -267,7 +267,7 @@ class StrictClient {
   #deliver(bytesMax: number): void {
     const parts: Buffer[] = []
     const whole: Sent[] = []
-    for (let left = 1 + randomInt(this.#random, bytesMax); left > 0 && this.#wire.length > 0; ) {
+    for (let left = 1 + randomInt(this.#random, bytesMax); left > 0 && this.#wire.length > 0;) {
       const first = this.#wire[0]!
       parts.push(first.bytes.subarray(0, left))
       first.bytes = first.bytes.subarray(left)

@@ -63,7 +63,7 @@ export class Origin {
   async #serve(wire: Wire, source: string): Promise<void> {
     /** The client that has logged this connection in, as NTLM and Negotiate do. */
     let user: string | undefined
-    for (let goesOn = true; goesOn; ) {
+    for (let goesOn = true; goesOn;) {
       const heard = new Heard()
       const [method, target] = (await wire.head(heard)) ?? []
       heard.start = `${method} ${target?.replace(/^(http.*?)?\/\w+-\d+/, '')}`

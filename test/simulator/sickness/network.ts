@@ -60,7 +60,7 @@ export class Network {
     const loss = 1 - (1 - (link?.loss ?? 0)) ** (isLarge ? LARGE_PACKETS : 1)
     const cutMs = Math.max(cutUntilMs(from), cutUntilMs(to))
     let lastMs = sentMs
-    for (let waitMs = RESEND_MS; lastMs < cutMs || (loss > 0 && this.#draw.chance(loss)); ) {
+    for (let waitMs = RESEND_MS; lastMs < cutMs || (loss > 0 && this.#draw.chance(loss));) {
       if (waitMs > 60_000) return Number.POSITIVE_INFINITY
       lastMs += waitMs
       waitMs *= 2

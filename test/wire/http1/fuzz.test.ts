@@ -47,7 +47,7 @@ function randomHead(random: Random): string {
 /** Bytes up to the end of the head as the finder sees them, in random pieces. */
 function findInPieces(random: Random, bytes: Buffer): number {
   const finder = new HeadFinder()
-  for (let length = 0; length < bytes.length; ) {
+  for (let length = 0; length < bytes.length;) {
     length = Math.min(bytes.length, length + 1 + randomInt(random, 9))
     const end = finder.find(bytes.subarray(0, length))
     if (end >= 0) return end

@@ -143,7 +143,7 @@ export class Peer implements FrameSink {
 
   /** Sends as much as the windows allow, and returns how much that was. */
   upload(id: number, bytesMax: number): number {
-    for (let sent = 0; ; ) {
+    for (let sent = 0; ;) {
       const windows = [this.#grant(0, 0), this.#grant(id, 0) + this.windowBytes]
       const bytes = Math.min(bytesMax - sent, 16_384, ...windows)
       if (bytes <= 0) return sent

@@ -40,7 +40,7 @@ export function netlinkDump(fd: number, type: number, parts: readonly Buffer[]):
     const datagram = Buffer.allocUnsafeSlow(DUMP_BYTES)
     const bytes = libc().receive(fd, datagram)
     if (bytes <= 0) return bodies
-    for (let at = 0; at < bytes; ) {
+    for (let at = 0; at < bytes;) {
       const end = at + datagram.readUInt32LE(at)
       if (datagram.readUInt16LE(at + 4) === type)
         bodies.push(datagram.subarray(at + HEAD_BYTES, end))

@@ -229,7 +229,7 @@ export function forget(fd: number): void {
 function sendAll(fd: number, data: Buffer): void {
   if (data.length === 0) return
   const shrink = enlargeSendBuffer(fd)
-  for (let at = 0; at < data.length; ) {
+  for (let at = 0; at < data.length;) {
     const bytes = libc().send(fd, data.subarray(at))
     if (bytes < 0)
       throw new Error('cannot move the connection: the kernel has no memory for its send queue')

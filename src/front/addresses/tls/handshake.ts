@@ -95,7 +95,7 @@ function stateOf(secured: TLSSocket, secrets: Map<string, Buffer>, sent: Buffer)
     throw new Error(`a TLS connection with the cipher suite ${suite} cannot be moved`)
   // The records that open with the last key are the tickets.
   const outgoing = new Direction(suite, { secret: server, sequence: 0 })
-  for (let at = 0; at < sent.length; ) {
+  for (let at = 0; at < sent.length;) {
     const size = recordBytes(sent, at)
     if (size === undefined)
       throw new Error(

@@ -199,7 +199,7 @@ export class MessageDecoder {
 
   push(chunk: Buffer): WireMessage[] {
     const messages: WireMessage[] = []
-    for (let at = 0; ; ) {
+    for (let at = 0; ;) {
       const copied = chunk.copy(this.#buffer, this.#filledBytes, at)
       at += copied
       this.#filledBytes += copied

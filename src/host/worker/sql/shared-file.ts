@@ -115,10 +115,10 @@ export async function copyShared(
       )
     }
     const piece = Buffer.allocUnsafeSlow(PIECE_BYTES)
-    for (let at = 0; isWanted(); ) {
+    for (let at = 0; isWanted();) {
       const { bytesRead } = await readPiece(from, piece, 0, PIECE_BYTES, at)
       if (bytesRead === 0) return
-      for (let done = 0; done < bytesRead; ) {
+      for (let done = 0; done < bytesRead;) {
         done += (await writePiece(to, piece, done, bytesRead - done, at + done)).bytesWritten
       }
       at += bytesRead

@@ -87,7 +87,7 @@ export class Statements {
   runEntry(text: string, changed: Set<string>): void {
     this.#changedTables = changed
     try {
-      for (let rest = text; rest !== ''; ) {
+      for (let rest = text; rest !== '';) {
         const statement = this.#compile(rest)
         statement.native.all()
         rest = statement.rest

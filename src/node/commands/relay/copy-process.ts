@@ -137,7 +137,7 @@ export class CopyProcess {
     const address = { host, port: this.port }
     this.address = address
     this.#deps.events.ready({ id: this.#start.id, host })
-    for (let refusals = 0; refusals < REFUSALS.max; ) {
+    for (let refusals = 0; refusals < REFUSALS.max;) {
       await sleep(REFUSALS.intervalMs, undefined, { signal })
       refusals = (await isRefusing(address)) ? refusals + 1 : 0
     }
@@ -149,7 +149,7 @@ export class CopyProcess {
     const { id, config, startTimeoutMs } = this.#start
     const { signal } = this.#over
     const beganMs = performance.now()
-    for (let toldMs = beganMs; ; ) {
+    for (let toldMs = beganMs; ;) {
       const leftMs = beganMs + startTimeoutMs - performance.now()
       const { host, problem } = await readiness(config, this.port, Math.ceil(leftMs))
       if (host !== undefined) return host

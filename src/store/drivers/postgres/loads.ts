@@ -115,7 +115,7 @@ async function loadLarge(
   const worker = (await client.query<Row>({ ...HEAD, values: [id.class, id.key] })).rows[0]
   const sections: Section[] = []
   const sink = worker && (await begin?.())
-  for (let after: string | undefined = ''; worker && after !== undefined; ) {
+  for (let after: string | undefined = ''; worker && after !== undefined;) {
     const { rows }: QueryResult<Row> = await client.query({
       ...SLICE,
       values: [worker['id'], after],

@@ -164,7 +164,7 @@ export function retryWhileLocked<T>(call: () => T): T {
 
 /** Repeats `call` until it has got the locks that it needs, but not for so long that commits wait noticeably. */
 export function repeatBriefly(call: () => boolean): boolean {
-  for (const untilMs = performance.now() + BRIEF_MS; performance.now() < untilMs; ) {
+  for (const untilMs = performance.now() + BRIEF_MS; performance.now() < untilMs;) {
     if (call()) return true
     pause(PAUSE_MAX_MS * (0.5 + Math.random()))
   }

@@ -303,7 +303,7 @@ export class SqliteStore implements Store {
     const sections: Section[] = []
     try {
       const sink = await begin?.()
-      for (let after: string | undefined; ; ) {
+      for (let after: string | undefined; ;) {
         const slice = await this.#read('load', { id, after, bytesMax: SLICE_BYTES, snapshot })
         if (!slice) return undefined
         for (const section of slice.parts.flatMap(splitSections)) {

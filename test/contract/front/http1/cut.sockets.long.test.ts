@@ -99,7 +99,7 @@ t.test('a client that reads a little all the time is served until it stops', asy
   }
   // The system holds megabytes for each of them all the time.
   let longestMs = 0
-  for (const endMs = performance.now() + 3 * bodyIdleTimeoutMs; performance.now() < endMs; ) {
+  for (const endMs = performance.now() + 3 * bodyIdleTimeoutMs; performance.now() < endMs;) {
     const startMs = performance.now()
     for (const { socket } of clients) socket.resume()
     await sleep(50)

@@ -40,7 +40,7 @@ async function upload(client: RawPeer, bytes: number): Promise<number> {
       .reduce((sum, { payload }) => sum + payload.readUInt32BE(), 65_535)
   let sent = 0
   client.onFrame = () => {
-    for (const end = Math.min(bytes, granted(0), granted(1)); sent < end; ) {
+    for (const end = Math.min(bytes, granted(0), granted(1)); sent < end;) {
       const piece = Buffer.alloc(Math.min(16_384, end - sent))
       sent += piece.length
       client.send(frame(TYPE.data, sent === bytes ? END_STREAM : 0, 1, piece))
