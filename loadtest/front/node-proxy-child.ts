@@ -5,7 +5,7 @@
  */
 import { readFileSync } from 'node:fs'
 import { Agent, createServer } from 'node:http'
-import { createSecureServer } from 'node:http2'
+import { createSecureServer, type ServerHttp2Stream } from 'node:http2'
 import { createServer as createHttpsServer } from 'node:https'
 import { connect, createServer as createTcpServer, type Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
@@ -99,7 +99,7 @@ async function listenUnread({ ports, origin, certificate }: Setup): Promise<void
   const cert = readFileSync(certificate.cert)
   const key = readFileSync(certificate.key)
   const http2 = createSecureServer({ cert, key }, () => {})
-  http2.on('stream', (stream) => {
+  http2.on('stream', (stream: ServerHttp2Stream) => {
     const upstream = take()
     upstream.answered = (chunk) => {
       upstream.answered = undefined

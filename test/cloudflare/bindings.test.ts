@@ -77,7 +77,7 @@ t.test('events arrive while the model still writes', async (t) => {
     response.end('data: [DONE]\n\n')
   }
   const events = (await ai.run('@cf/a/b', { stream: true })) as ReadableStream<Uint8Array>
-  const reader = events.pipeThrough(new TextDecoderStream()).getReader()
+  const reader = (events as ReadableStream).pipeThrough(new TextDecoderStream()).getReader()
   t.match(await reader.read(), { value: /"a"/ })
   more.resolve()
   t.match(await reader.read(), { value: /DONE/ })

@@ -77,7 +77,7 @@ export async function serveHttp2(
   server.on('session', (one) => sessions.push(one.on('error', () => {})))
   server.on(
     'stream',
-    (stream, headers) =>
+    (stream: ServerHttp2Stream, headers) =>
       void handle(
         stream.on('error', () => {}),
         headers,

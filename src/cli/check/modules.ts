@@ -106,7 +106,7 @@ function load(
       loaded.push(one)
       if (loaded.length === modules.length) void thread.terminate()
     })
-    thread.on('error', (error) => {
+    thread.on('error', (error: Error) => {
       why = error.message
     })
     thread.on('exit', () => {

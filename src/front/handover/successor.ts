@@ -50,7 +50,7 @@ export class Successor {
 
   async ends(code: number): Promise<void> {
     await this.keeper?.say({ type: 'ends', code })
-    if (this.keeper && process.connected) process.disconnect()
+    if (this.keeper && process.connected) process.disconnect!()
   }
 
   #request(message: FromSuccessor): Promise<FromPredecessor> {

@@ -1,3 +1,4 @@
+import type { EventEmitter } from 'node:events'
 import { setFlagsFromString } from 'node:v8'
 import { Backoff } from '../../base/backoff.ts'
 import { entryUrl } from '../../base/child-process.ts'
@@ -101,15 +102,16 @@ class ShardHandle {
       gates: ({ events }) => atGates.receive(events),
       sockets: ({ sockets }) => this.#awaitingSockets.shift()?.(sockets),
     })
-    this.#thread.on('message', this.port.receive)
-    this.#thread.on('error', (error) => {
+    const events: EventEmitter = this.#thread
+    events.on('message', this.port.receive)
+    events.on('error', (error) => {
       deps.log.error(
         { shard: setup.shard, err: error },
         'a shard crashed: a thread that serves clients has failed, and its clients lost their connections; `err` has the cause',
       )
     })
     this.#exited = new Promise((resolve) => {
-      this.#thread.once('exit', () => {
+      events.once('exit', () => {
         const error = new AriesError(
           'ARIES_E_INTERNAL',
           `shard ${setup.shard}, a thread of the front, has ended`,

@@ -90,7 +90,7 @@ export async function warmUp(
 ): Promise<void> {
   const thread = newThread(new URL(entry), { name: 'warm-up' })
   const traffic = new Port<TrafficMethods>(thread)
-  thread.on('message', traffic.receive).on('error', (error) => traffic.close(error))
+  thread.on('message', traffic.receive).on('error', (error: Error) => traffic.close(error))
   const untilMs = performance.now() + WARM_UP_MS_MAX - CHECK_MS
   const timer = setInterval(() => {
     const leftMs = untilMs - performance.now()

@@ -43,7 +43,7 @@ export class OwnApplication {
     this.#deps = deps
     this.#application = application
     endChildrenWithProcess()
-    const listens = tracingChannel<unknown, Listen>('net.server.listen')
+    const listens = tracingChannel<Listen>('net.server.listen')
     listens.asyncStart.subscribe((message) => {
       const listen = message as Listen
       this.#binding.set(listen.server, listen)

@@ -291,7 +291,8 @@ export class ExclusiveRunner {
       waitMs,
     }
     const task = Object.assign(call, { [queueOptionsSymbol]: run })
-    this.#piscina.run(task, { signal: run, transferList: [port] }).then(
+    // Piscina derives the type of the list from an overload of `postMessage` that takes options.
+    this.#piscina.run(task, { signal: run, transferList: [port] as never }).then(
       (usage) => {
         if (!run.waitsLong) this.#events.measured(run, usage as RunUsage)
         this.#next(run, undefined)

@@ -130,7 +130,7 @@ export class RelayedRequest {
     this.#receivedBytes = 0
   }
 
-  #post(message: ToRunner, transferred: readonly ArrayBuffer[] = []): void {
+  #post(message: ToRunner, transferred: ArrayBuffer[] = []): void {
     if (!this.#isClosed) this.#port.postMessage(message, transferred)
   }
 }

@@ -366,7 +366,7 @@ export class SqliteStore implements Store {
         } else if ('failed' in message) failed(message.failed, message.code)
         else this.#evicted(message.evicted)
       })
-      this.#thread.on('error', (error) => failed(error.message))
+      this.#thread.on('error', (error: Error) => failed(error.message))
       this.#thread.on('exit', () =>
         failed('the thread that accesses SQLite has ended, so this process cannot use the store'),
       )
