@@ -490,7 +490,7 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
   drain: operation({
     http: 'POST /api/nodes/{id}/drain',
     place: 'named-node',
-    does: 'Drains a node: moves all its workers to other nodes and places no new ones there. Responds when the drain is complete, which with `finishTimeoutMs` includes the running responses. With `"forRestart":true`, the next `aries restart` ends the drain.',
+    does: 'Drains a node: moves all its workers to other nodes and places no new ones there. Responds when the drain is complete, which includes the running responses. With `"forRestart":true`, the next `aries restart` ends the drain.',
     params: ({ body }): { forRestart?: true } =>
       body['forRestart'] === true ? { forRestart: true } : {},
     answers: answer<DrainReport>(

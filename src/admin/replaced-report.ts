@@ -25,7 +25,7 @@ export interface ReplacedReport extends Figures {
 
 export interface ReplacedOrders {
   /** The time that `finishTimeoutMs` leaves the process, and the time that `--finish-timeout` leaves it. */
-  readonly finishLeftMs?: number | undefined
+  readonly finishLeftMs: number
   readonly deadlineLeftMs?: number | undefined
   readonly draining: readonly { readonly url: string; readonly boundMs: number }[]
 }

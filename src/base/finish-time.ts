@@ -1,6 +1,8 @@
 /** When a wait for running work ends: the one rule of docs/reference/running-work.md, for nodes, hosts and fronts. */
 import type { Clock } from './world.ts'
 
+/** The default of `finishTimeoutMs`. */
+export const FINISH_TIMEOUT_MS = 300_000
 /** The same as for `finishTimeoutMs`. */
 export const FINISH_TIMEOUT_MS_MAX = 86_400_000
 /** A command repeats its order well within this time. Otherwise the command counts as ended. */
@@ -29,16 +31,16 @@ interface Deadline {
 
 export class FinishTime {
   readonly #clock: Pick<Clock, 'nowMs'>
-  readonly #settingMs: () => number | undefined
+  readonly #settingMs: () => number
   readonly #deadlines = new Map<string, Deadline>()
 
   /** `settingMs` returns the current `finishTimeoutMs`. */
-  constructor(clock: Pick<Clock, 'nowMs'>, settingMs: () => number | undefined) {
+  constructor(clock: Pick<Clock, 'nowMs'>, settingMs: () => number) {
     this.#clock = clock
     this.#settingMs = settingMs
   }
 
-  get settingMs(): number | undefined {
+  get settingMs(): number {
     return this.#settingMs()
   }
 
@@ -46,7 +48,7 @@ export class FinishTime {
   get longestMs(): number {
     const nowMs = this.#clock.nowMs()
     const leftMs = Array.from(this.#deadlines.values(), ({ atMs }) => Math.ceil(atMs - nowMs))
-    return Math.max(this.#settingMs() ?? 0, ...leftMs)
+    return Math.max(this.#settingMs(), ...leftMs)
   }
 
   order({ command, leftMs, worker, isOver }: DeadlineOrder): void {
@@ -74,15 +76,8 @@ export class FinishTime {
     return earliestMs
   }
 
-  /**
-   * When a wait that began at `sinceMs` ends. Ask again while waiting, because a command or a changed setting moves the
-   * end. Undefined: neither the flag nor the setting applies.
-   */
-  endOf(sinceMs: number, worker?: string): number | undefined {
-    const settingMs = this.#settingMs()
-    return (
-      this.deadlineOf(sinceMs, worker) ??
-      (settingMs === undefined ? undefined : sinceMs + settingMs)
-    )
+  /** When a wait that began at `sinceMs` ends. Ask again while waiting, because a command or a changed setting moves the end. */
+  endOf(sinceMs: number): number {
+    return this.deadlineOf(sinceMs) ?? sinceMs + this.#settingMs()
   }
 }

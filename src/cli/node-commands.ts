@@ -159,9 +159,7 @@ function printReport(report: DrainReport): void {
     print(`  ${downText(name, `${report.node} is stopped`)}`)
   if (report.cut) print(`  ${cutText(report.node, report.cut)}`)
   if (report.responses) {
-    print(
-      `  a stop may cut ${count(report.responses, 'response')} that it still sends; with \`finishTimeoutMs\` or \`edition: 2\`, a drain and a stop wait for responses`,
-    )
+    print(`  a stop may cut ${count(report.responses, 'response')} that it still sends`)
   } else if (report.isBlocked)
     print('  one of its processes does not answer, so a stop may cut the responses of that process')
   else if (report.left.length === 0 && report.jobs.length === 0)

@@ -454,7 +454,7 @@ interrupted, run it again.`)
     .addOption(FINISH_TIMEOUT)
     .notes(`
 Nothing new is placed there until \`aries undrain\`. The connections of a front move with its addresses
-as far as they can: see docs/reference/high-availability.md. With \`finishTimeoutMs\`, the drain of a node waits
+as far as they can: see docs/reference/high-availability.md. The drain of a node waits
 for running responses, and exits with 1 if it had to cut some: see docs/reference/running-work.md.
 
 --force is for a member that is too sick to hand anything over. Its peers take its workers or addresses as

@@ -209,7 +209,7 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
     schedules: resolveSchedules(parsed.schedules, folder),
     classes: resolveClasses(
       routes.classes,
-      { ...parsed.host, lifecycle: 'start-first', finishTimeoutMs: parsed.finishTimeoutMs },
+      { ...parsed.host, lifecycle: 'start-first' },
       parsed.classes,
       schedulesByClass(parsed.schedules, added?.schedules),
     ),

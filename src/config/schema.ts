@@ -5,6 +5,7 @@
  */
 
 import { z } from 'zod'
+import { FINISH_TIMEOUT_MS } from '../base/finish-time.ts'
 import { KEYS_MAX } from '../base/keys.ts'
 import type { Project } from './project.ts'
 import { balanceSchema } from './schema/balance.ts'
@@ -110,7 +111,7 @@ export const configSchema = z
         'What a node or front does when it serves far slower, or fails far more often, than its peers. `leave`: it hands over its workers or virtual IPs, and returns after a pause. `warn`: it stays in service, and is only named by `aries status` and the metrics (docs/reference/sick-members.md).',
       ),
     finishTimeoutMs: ms
-      .default(300_000)
+      .default(FINISH_TIMEOUT_MS)
       .describe(
         'Maximum time in milliseconds that running downloads, uploads and streamed responses get to finish in a deploy, a move, a drain, or a stop or restart of a member (docs/reference/running-work.md).',
       ),

@@ -79,7 +79,7 @@ interface FrontDeps {
   /** Undefined: no keeper holds the listening sockets. */
   readonly heartbeat?: Pick<Heartbeat, 'closeListeners'> | undefined
   /** The limits of a wait for responses that began at `sinceMs`. */
-  readonly waitLimits?: (sinceMs: number) => WaitLimits
+  readonly waitLimits: (sinceMs: number) => WaitLimits
 }
 
 interface FrontInit {
@@ -311,7 +311,7 @@ export class Front {
 
   /** The time for running responses counts from the first call. */
   beginWait(): ResponseWait {
-    this.wait ??= new ResponseWait(this.#shards, this.#deps.waitLimits ?? (() => ({})))
+    this.wait ??= new ResponseWait(this.#shards, this.#deps.waitLimits)
     return this.wait
   }
 

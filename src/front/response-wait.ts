@@ -15,7 +15,7 @@ const SILENT_MS = 1_000
 /** Times from now. */
 export interface WaitLimits {
   /** By `--finish-timeout`, or else by `finishTimeoutMs`. */
-  readonly finishLeftMs?: number | undefined
+  readonly finishLeftMs: number
   /** By `--finish-timeout`, which also shortens the other times of a front. */
   readonly deadlineLeftMs?: number | undefined
 }
@@ -31,7 +31,7 @@ export class ResponseWait {
   awaited: number | undefined
   readonly #shards: Shards
   readonly #limitsOf: (sinceMs: number) => WaitLimits
-  #finishAtMs: number | undefined
+  #finishAtMs: number
   #deadlineAtMs = Number.POSITIVE_INFINITY
   #closing: (Closing & { readonly atMs: number }) | undefined
   #endMs = Number.POSITIVE_INFINITY
@@ -39,20 +39,14 @@ export class ResponseWait {
   constructor(shards: Shards, limitsOf: (sinceMs: number) => WaitLimits) {
     this.#shards = shards
     this.#limitsOf = limitsOf
-    const { finishLeftMs } = limitsOf(this.sinceMs)
-    this.#finishAtMs = finishLeftMs === undefined ? undefined : this.sinceMs + finishLeftMs
+    this.#finishAtMs = this.sinceMs + limitsOf(this.sinceMs).finishLeftMs
     this.update()
   }
 
-  /** Whether the setting or the flag gives responses time to finish. */
-  get mayFinish(): boolean {
-    return this.#finishAtMs !== undefined
-  }
-
-  /** The time until the responses are cut. Undefined: it is not known yet. */
-  get leftMs(): number | undefined {
+  /** The time until the responses are cut. */
+  get leftMs(): number {
     const endMs = Number.isFinite(this.#endMs) ? this.#endMs : this.#finishAtMs
-    return endMs === undefined ? undefined : Math.max(0, Math.round(endMs - performance.now()))
+    return Math.max(0, Math.round(endMs - performance.now()))
   }
 
   /** Call it when a limit may have been lowered. */
@@ -62,7 +56,7 @@ export class ResponseWait {
     // The flag overrides the setting, also if it is longer.
     const isOverridden = deadlineLeftMs === undefined && Number.isFinite(this.#deadlineAtMs)
     if (isOverridden) return
-    const finishesSooner = atMs(finishLeftMs) + JITTER_MS < (this.#finishAtMs ?? 0)
+    const finishesSooner = atMs(finishLeftMs) + JITTER_MS < this.#finishAtMs
     const endsSooner = atMs(deadlineLeftMs) + JITTER_MS < this.#deadlineAtMs
     if (finishesSooner) this.#finishAtMs = atMs(finishLeftMs)
     if (endsSooner) this.#deadlineAtMs = atMs(deadlineLeftMs)
@@ -88,7 +82,7 @@ export class ResponseWait {
           ),
       )
       const nowMs = performance.now()
-      const finishAtMs = Math.max(this.#finishAtMs!, this.sinceMs + LAST_MS)
+      const finishAtMs = Math.max(this.#finishAtMs, this.sinceMs + LAST_MS)
       const sum = (kind: keyof typeof SILENT) => counts.reduce((all, each) => all + each[kind], 0)
       const endMs = Math.max(finishAtMs, Math.min(this.sinceMs + graceMs, this.#deadlineAtMs))
       this.#endMs = sum('others') > 0 ? endMs : finishAtMs
@@ -115,7 +109,7 @@ export class ResponseWait {
     // The shards report the longer of the two times as the limit that has cut.
     if (graceMs < graceLeftMs) finishMs = graceMs + 1
     else if (closing.responses === 'grace') finishMs = graceMs
-    else if (closing.responses === 'finish' && this.#finishAtMs !== undefined)
+    else if (closing.responses === 'finish')
       finishMs = Math.max(1, Math.round(this.#finishAtMs - nowMs))
     this.#endMs = Math.min(this.#endMs, nowMs + Math.max(graceMs, finishMs ?? 0))
     return this.#shards.stop({ graceMs, finishMs, spreadMs: closing.spreadMs })

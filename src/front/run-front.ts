@@ -99,7 +99,7 @@ class RunningFront implements Running {
   /** Undefined: the front does not stop. */
   #stopPace: StopPace | undefined
   /** The newest value, also after this process has stopped taking other changes. */
-  #finishTimeoutMs: number | undefined
+  #finishTimeoutMs: number
   readonly #finishTime = new FinishTime(
     { nowMs: () => performance.now() },
     () => this.#finishTimeoutMs,
@@ -258,8 +258,8 @@ class RunningFront implements Running {
     if (isStopping) return
     this.#log.info({ reason }, 'front stops')
     this.#heartbeat?.stop(true)
-    const { mayFinish } = this.#front.beginWait()
-    if (mayFinish && this.#stopPace === 'patient' && reason !== REMOVED) await this.#serveOn()
+    this.#front.beginWait()
+    if (this.#stopPace === 'patient' && reason !== REMOVED) await this.#serveOn()
     this.#isServing = false
     await this.#member.clusterKeys.stop()
     this.#member.stopFollowing()
@@ -295,11 +295,11 @@ class RunningFront implements Running {
   }
 
   #waitLimits(sinceMs: number): WaitLimits {
-    const leftUntil = (atMs: number | undefined): number | undefined =>
-      atMs === undefined ? undefined : Math.max(0, Math.round(atMs - performance.now()))
+    const leftUntil = (atMs: number): number => Math.max(0, Math.round(atMs - performance.now()))
+    const deadlineMs = this.#finishTime.deadlineOf(sinceMs)
     return {
       finishLeftMs: leftUntil(this.#finishTime.endOf(sinceMs)),
-      deadlineLeftMs: leftUntil(this.#finishTime.deadlineOf(sinceMs)),
+      deadlineLeftMs: deadlineMs === undefined ? undefined : leftUntil(deadlineMs),
     }
   }
 
@@ -543,7 +543,7 @@ class RunningFront implements Running {
   /** Lets the clients move to the new process. Then this one ends, unless it is the keeper. */
   async #retire(by: ReplacedProcess): Promise<void> {
     this.#replaced = by
-    const { mayFinish } = this.#front.beginWait()
+    this.#front.beginWait()
     this.#heartbeat?.stop(false)
     this.#isServing = false
     await this.#member.clusterKeys.stop()
@@ -553,7 +553,7 @@ class RunningFront implements Running {
     void by.keeper?.ended.then((code) => this.#front.shortenDrain(paceAfter(code)))
     const { config, entry } = this.#member
     const own = { id: entry.id, address: formatAddress(adminHostOf(entry), entry.admin) }
-    if (mayFinish) process.once(CUT_SIGNAL, this.#onTooManyReplaced)
+    process.once(CUT_SIGNAL, this.#onTooManyReplaced)
     const retired = this.#front.retire()
     const reported = reportWork(
       {

@@ -106,8 +106,7 @@ export class Host {
   readonly #tokens: Tokens
   readonly #links: Links
   readonly #finishTime: FinishTime
-  /** Set when the setting has changed since the start of the process. */
-  #finishTimeoutMs: number | undefined
+  #finishTimeoutMs: number
   #stopped = false
 
   constructor(deps: HostDeps, setup: HostSetup) {
@@ -134,6 +133,7 @@ export class Host {
     )
     this.applications = applications
     this.#committer = new Committer({ store, log, clock }, setup)
+    this.#finishTimeoutMs = setup.finishTimeoutMs
     this.#finishTime = new FinishTime(clock, () => this.#finishTimeoutMs)
     const table = new WorkerTable(
       {
@@ -420,7 +420,7 @@ export class Host {
       return [...this.#table.awake.values()].some((worker) => hasTurnFrom(worker, beforeMs))
     },
     deadline: (order: DeadlineOrder) => this.#finishTime.order(order),
-    'finish-timeout': ({ finishTimeoutMs }: { finishTimeoutMs: number | undefined }) => {
+    'finish-timeout': ({ finishTimeoutMs }: Pick<HostSetup, 'finishTimeoutMs'>) => {
       this.#finishTimeoutMs = finishTimeoutMs
     },
     responses: (query: ResponseQuery) => this.responses(query),

@@ -191,7 +191,7 @@ export class Node {
 
   async drain(isForRestart = false): Promise<DrainReport> {
     this.#isDrainedForRestart = isForRestart
-    const { admission, runningWork, finishTime } = this.#parts
+    const { admission, runningWork } = this.#parts
     const { clock } = this.#deps.world
     const commandMs = clock.nowMs()
     const cutBefore = runningWork.cut
@@ -201,18 +201,14 @@ export class Node {
       report.left.length === 0 &&
       (await runningWork.finish({ commandMs, isEmpty: !this.isAlone, isWanted })).isBlocked
     const ms = Math.round(clock.nowMs() - commandMs)
-    const mayFinish = finishTime.endOf(commandMs) !== undefined
-    const responses = mayFinish ? 0 : await runningWork.count()
     const cut = runningWork.cut - cutBefore
     return {
       ...report,
       ms,
       ...(commands.length > 0 && { commands }),
-      ...(responses > 0 && { responses }),
-      ...(cut > 0 && { cut }),
-      ...(cut > 0 && mayFinish && { hasTimedOut: true }),
+      ...(cut > 0 && { cut, hasTimedOut: true }),
       ...(isBlocked && { isBlocked }),
-      ...(mayFinish && !isWanted() && { isCancelled: true }),
+      ...(!isWanted() && { isCancelled: true }),
     }
   }
 

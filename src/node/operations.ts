@@ -28,7 +28,6 @@ import { notOwner } from './ownership/search.ts'
 import type { NodeParts } from './parts.ts'
 import type { OpenEntry } from './processes/open-workers.ts'
 import type { RpcHandlers } from './rpc-server.ts'
-import { GRACE_MS } from './running-work/old-processes.ts'
 
 /** How often a command follows a worker that moves away or is released meanwhile. */
 const FOLLOW_TRIES_MAX = 5
@@ -59,10 +58,8 @@ const FUNCTIONS: NodeFunctions = {
   move: async ({ placer, mover, peers, open, waits, node }, params) => {
     const [id, to] = [workerId(params), String(params.to)]
     // A target that takes no workers is reported at once.
-    const wait = waits.begin(() => to !== node.id && placer.exclusion(to) === undefined, {
-      worker: id,
-    })
-    await wait?.untilFree(id)
+    const wait = waits.begin(() => to !== node.id && placer.exclusion(to) === undefined)
+    await wait.untilFree(id)
     await placer.prepare(id)
     // A node of 0.5 lacks the call. The move reports all other trouble.
     if (placer.exclusion(to) === undefined) await peers.call(to, 'keep', id).catch(() => undefined)
@@ -83,10 +80,10 @@ const FUNCTIONS: NodeFunctions = {
   responses: async ({ node, runningWork, oldProcesses, copies, slowTurns, config }) => [
     {
       node: node.id,
-      finishing: (await runningWork.count({ isOld: true })) + copies.finishing.responses,
+      finishing: (await runningWork.countOld()) + copies.finishing.responses,
       cut: runningWork.cut,
       aborted: slowTurns.aborted,
-      finishTimeoutMs: config().finishTimeoutMs ?? GRACE_MS,
+      finishTimeoutMs: config().finishTimeoutMs,
       ...(oldProcesses.leftMs !== undefined && { leftMs: oldProcesses.leftMs }),
     },
   ],

@@ -224,7 +224,7 @@ export interface DrainReport {
   readonly jobs: readonly string[]
   /** Commands that no other node serves. They still run there, and will be down while the node is stopped. */
   readonly commands?: readonly string[]
-  /** Without `finishTimeoutMs`: long responses that still run there. Absent: none. */
+  /** Long responses that still run there. Only a running node of 0.9.0 without `finishTimeoutMs` leaves some. */
   readonly responses?: number
   /** Responses that were cut during the drain. Absent: none. */
   readonly cut?: number
@@ -232,7 +232,7 @@ export interface DrainReport {
   readonly hasTimedOut?: true
   /** A process has not answered by the end of `finishTimeoutMs`, so its responses may still run. */
   readonly isBlocked?: true
-  /** With `finishTimeoutMs`: the node was put back into use meanwhile. */
+  /** The node was put back into use meanwhile. */
   readonly isCancelled?: true
   readonly ms: number
 }

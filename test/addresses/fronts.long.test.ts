@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import { mock } from 'node:test'
 import { pino } from 'pino'
 import t, { type Test } from 'tap'
+import { FINISH_TIMEOUT_MS } from '../../src/base/finish-time.ts'
 import { Tokens } from '../../src/base/keys.ts'
 import { currentEnvironment } from '../../src/config/environment.ts'
 import { ByCommand } from '../../src/front/addresses/by-command.ts'
@@ -68,6 +69,7 @@ t.test(
         backends: () => [],
         isAlive: () => true,
         onDrain: () => {},
+        waitLimits: () => ({ finishLeftMs: FINISH_TIMEOUT_MS }),
       }
       return new VirtualAddresses(deps, front as never, { ...config, listeners: [] } as never)
     })

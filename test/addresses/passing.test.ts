@@ -4,7 +4,7 @@ import { dueAfter, type Limits } from '../../src/front/addresses/passing.ts'
 const LIMITS: Limits = {
   handoverTimeoutMs: 60_000,
   handoverSpreadMs: 10_000,
-  finishMs: undefined,
+  finishMs: 300_000,
   deadlineMs: undefined,
 }
 
@@ -19,10 +19,9 @@ function timesOf(limits: Partial<Limits>): number[] {
 }
 
 t.test('the old holder has the limits of a front that is replaced', async (t) => {
-  t.same(timesOf({}), [10_000, 60_000, 60_000])
-  t.same(timesOf({ finishMs: 300_000 }), [10_000, 60_000, 300_000])
+  t.same(timesOf({}), [10_000, 60_000, 300_000])
   t.same(timesOf({ finishMs: 5_000 }), [10_000, 60_000, 60_000], 'the setting only adds time')
-  t.same(timesOf({ finishMs: 300_000, deadlineMs: 5_000 }), [4_500, 5_000, 5_000])
+  t.same(timesOf({ deadlineMs: 5_000 }), [4_500, 5_000, 5_000])
   t.same(timesOf({ deadlineMs: 200_000 }), [10_000, 60_000, 200_000])
   t.same(timesOf({ deadlineMs: 0 }), [500, 1_000, 1_000], 'short requests keep a second')
 })

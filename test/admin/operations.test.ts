@@ -15,7 +15,7 @@ const call = async (node: string, name: string, params: object, { timeoutMs = 0 
   return [{ ...WORKER, key: node === 'n2' ? 'z' : 'a' }]
 }
 const membership = { selfId: 'f1', members: () => members }
-const config: { finishTimeoutMs?: number } = {}
+const config = { finishTimeoutMs: 300_000 }
 const init = { config: () => config }
 const view = new ClusterView({ membership, peers: { call } } as never, init as never)
 
@@ -29,8 +29,8 @@ t.test('each place gets the call, with the time of the row', async (t) => {
   t.same(await view.ask('workers', query), [WORKER])
   t.same(calls, [
     ['n2', 'schedules', {}, 0],
-    ['n2', 'move', { ...WORKER, to: 'n3' }, 90_000],
-    ['n3', 'deploy', { generation: 2 }, 21_600_000],
+    ['n2', 'move', { ...WORKER, to: 'n3' }, 990_000],
+    ['n3', 'deploy', { generation: 2 }, 22_500_000],
     ['n1', 'cordon', {}, 0],
     ['n2', 'workers', query, 2_000],
     ['n3', 'workers', query, 2_000],
@@ -38,7 +38,6 @@ t.test('each place gets the call, with the time of the row', async (t) => {
 })
 
 t.test('a drain may take as long as the responses that it waits for', async (t) => {
-  config.finishTimeoutMs = 300_000
   await view.ask('drain', { id: 'n3' })
   t.same(calls.at(-1), ['n3', 'drain', {}, 1_500_000])
 })

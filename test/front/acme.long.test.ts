@@ -37,7 +37,8 @@ async function start(
     listeners: [{ http: `127.0.0.1:${tls}`, tls: { acme } }, { http: `127.0.0.1:${http}` }],
     routes: [{ path: '/*', respond: { status: 404 } }],
   })
-  const deps = { log, world: worldOf(clock), membership: new StubMembership() }
+  const waitLimits = () => ({ finishLeftMs: config.finishTimeoutMs })
+  const deps = { log, world: worldOf(clock), membership: new StubMembership(), waitLimits }
   const front = new Front(deps, { config, id: 'f1' })
   await front.start()
   t.teardown(() => front.stop())

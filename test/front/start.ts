@@ -19,8 +19,9 @@ export async function startFront(
   config: Config,
   dns?: Dns,
 ): Promise<StartedFront> {
+  const waitLimits = () => ({ finishLeftMs: config.finishTimeoutMs })
   const front = new Front(
-    { log, world: realWorld, membership, ...(dns && { dns }) },
+    { log, world: realWorld, membership, waitLimits, ...(dns && { dns }) },
     { config, id: 'f1', isDev: true },
   )
   await front.start()

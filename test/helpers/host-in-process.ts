@@ -63,6 +63,7 @@ export function setupOf(node: string, incarnation: number): HostSetup {
     pool: defaults.pool,
     calls: { ...defaults.calls, answerBytesMax: defaults.host.bodyBytesMax },
     move: defaults.move,
+    finishTimeoutMs: defaults.finishTimeoutMs,
     logLevel: 'silent',
     version: VERSION,
   }

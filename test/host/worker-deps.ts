@@ -1,4 +1,5 @@
 /** What an `OpenWorker` needs to run without a host. */
+import { FINISH_TIMEOUT_MS, FinishTime } from '../../src/base/finish-time.ts'
 import type { Clock } from '../../src/base/world.ts'
 import { resolveClasses } from '../../src/config/schema/classes.ts'
 import { hostSchema } from '../../src/config/schema/members.ts'
@@ -27,6 +28,7 @@ export function workerDeps(
     committer: new Committer({ store, log, clock }, { node: 'n', incarnation: 1 }),
     clock,
     log,
+    finishTime: new FinishTime(clock, () => FINISH_TIMEOUT_MS),
     work: new HostWork(),
     afterTurns: new Set(),
     active: new ActiveWorkers(),

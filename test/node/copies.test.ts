@@ -1,6 +1,6 @@
 /** The copies of one node, with a relay that the test plays. */
 import t from 'tap'
-import { FinishTime } from '../../src/base/finish-time.ts'
+import { FINISH_TIMEOUT_MS, FinishTime } from '../../src/base/finish-time.ts'
 import type { Logger } from '../../src/base/log.ts'
 import { VirtualClock } from '../../src/base/virtual-clock.ts'
 import { commandSchema } from '../../src/config/schema/command.ts'
@@ -35,7 +35,7 @@ class TestNode {
       start: (copy: CopyStart, events: CopyEvents) => void this.started.push({ ...copy, events }),
       stop: (id: string) => void this.signalled.add(id),
     }
-    const finishTime = new FinishTime(clock, nothing)
+    const finishTime = new FinishTime(clock, () => FINISH_TIMEOUT_MS)
     this.copies = new Copies(
       { runner, finishTime, clock, log, onTurns: nothing, onCut: nothing },
       { node: 'n1', isDev: false, config: () => this.config, standing: () => 'good' },

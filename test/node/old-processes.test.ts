@@ -1,9 +1,9 @@
 import t from 'tap'
-import { FinishTime } from '../../src/base/finish-time.ts'
+import { FINISH_TIMEOUT_MS, FinishTime } from '../../src/base/finish-time.ts'
 import { OldProcesses } from '../../src/node/running-work/old-processes.ts'
 
 /** A node whose old pools have these sizes, from the oldest generation on. */
-function nodeWith(sizes: readonly number[], finishTimeoutMs: number | undefined) {
+function nodeWith(sizes: readonly number[]) {
   const node = { nowMs: 0, isMemoryShort: false, ended: [] as number[] }
   const pools = {
     all: sizes.map((memoryBytes, generation) => ({
@@ -22,7 +22,7 @@ function nodeWith(sizes: readonly number[], finishTimeoutMs: number | undefined)
     hosts: { all: [] },
     pools,
     clock,
-    finishTime: new FinishTime(clock, () => finishTimeoutMs),
+    finishTime: new FinishTime(clock, () => FINISH_TIMEOUT_MS),
     isMemoryShort: () => node.isMemoryShort,
   } as never)
   const runUntil = (ms: number): number[] => {
@@ -33,22 +33,16 @@ function nodeWith(sizes: readonly number[], finishTimeoutMs: number | undefined)
 }
 
 t.test('a node keeps the processes of eight deploys', async (t) => {
-  const node = nodeWith(Array(10).fill(1), 300_000)
+  const node = nodeWith(Array(10).fill(1))
   t.same(node.runUntil(29_000), [])
   t.same(node.runUntil(200_000), [0, 1])
 })
 
 t.test('short memory ends the largest old process, and only as many as needed', async (t) => {
-  const node = nodeWith([1, 3, 2], 300_000)
+  const node = nodeWith([1, 3, 2])
   node.isMemoryShort = true
   t.same(node.runUntil(29_000), [])
   t.same(node.runUntil(31_000), [1])
   node.isMemoryShort = false
   t.same(node.runUntil(200_000), [1])
-})
-
-t.test('without `finishTimeoutMs`, the old limits are the only ones', async (t) => {
-  const node = nodeWith(Array(10).fill(1), undefined)
-  node.isMemoryShort = true
-  t.same(node.runUntil(200_000), [])
 })

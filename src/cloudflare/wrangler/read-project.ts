@@ -184,7 +184,7 @@ class ProjectReader {
     if (objects?.['code_update_strategy'] === undefined) return
     this.#warn(
       ['durable_objects', 'code_update_strategy'],
-      'has no effect; `finishTimeoutMs` in the configuration of Aries sets how long running responses may finish in a deploy (5 minutes with `edition: 2`)',
+      'has no effect; `finishTimeoutMs` in the configuration of Aries sets how long running responses may finish in a deploy (5 minutes by default)',
     )
   }
 

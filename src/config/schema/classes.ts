@@ -160,18 +160,16 @@ export interface ClassConfig extends HostDefaults, Readonly<Options> {
   readonly pin?: readonly string[]
   readonly schedules?: readonly Schedule[]
   readonly lifecycle: Lifecycle
-  /** That of the configuration. */
-  readonly finishTimeoutMs?: number | undefined
 }
 
 /** `files`: the module of each class. */
 export function resolveClasses(
   files: ReadonlyMap<string, string>,
-  host: HostDefaults & Partial<Pick<ClassConfig, 'memoryMb' | 'lifecycle' | 'finishTimeoutMs'>>,
+  host: HostDefaults & Partial<Pick<ClassConfig, 'memoryMb' | 'lifecycle'>>,
   options: Readonly<Record<string, ClassOptions>>,
   schedules: ReadonlyMap<string, readonly Schedule[]> = new Map(),
 ): Map<string, ClassConfig> {
-  const { sendBytesMax, finishTimeoutMs } = host
+  const { sendBytesMax } = host
   return new Map(
     Array.from(files, ([name, file]) => {
       const {
@@ -192,7 +190,6 @@ export function resolveClasses(
         file,
         sendBytesMax,
         lifecycle,
-        finishTimeoutMs,
         ...(pin && { pin: [pin].flat() }),
         ...(schedules.has(name) && { schedules: schedules.get(name)! }),
       }

@@ -21,7 +21,7 @@ const QUIET_MS = { min: 200, max: 3_000 }
 
 /** By `finishTimeoutMs`, and by `--finish-timeout`. Each stays at 0 when it is over. */
 export interface TimeLeft {
-  readonly finishLeftMs?: number | undefined
+  readonly finishLeftMs: number
   readonly deadlineLeftMs?: number | undefined
 }
 
@@ -100,14 +100,14 @@ export async function finishConnections(
   const startMs = performance.now()
   /** When any shard last had work. */
   let busyMs = startMs
-  let finishMs: number | undefined
+  let finishMs = Number.POSITIVE_INFINITY
   let deadlineMs: number | undefined
   /** No shard waits for another, because its parked connections would pause meanwhile. */
   const drive = async (shard: ShardPort): Promise<void> => {
     while (!open.closed.signal.aborted && !deps.isBack()) {
       const ms = performance.now() - startMs
       const { finishLeftMs, deadlineLeftMs } = deps.timeLeft()
-      finishMs = lowered(finishMs, ms, finishLeftMs)
+      finishMs = Math.min(finishMs, ms + finishLeftMs)
       deadlineMs = lowered(deadlineMs, ms, deadlineLeftMs)
       const due = dueAfter(ms, { ...times, finishMs, deadlineMs })
       const state = await step(shard, due)
@@ -130,7 +130,7 @@ export async function finishConnections(
   const cut = finished.ended.filter((kind) => kind === 'response').length
   if (cut > 0 && !open.closed.signal.aborted) {
     limitReached(
-      finishMs === undefined ? 'front.handoverTimeoutMs' : 'finishTimeoutMs',
+      'finishTimeoutMs',
       `responses on ${cut} connections were cut off, because they still ran when their time after the move of ${address} was over`,
     )
   }

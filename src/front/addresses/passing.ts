@@ -41,14 +41,14 @@ export interface Due {
 export interface Limits
   extends Pick<ConfigFile['front'], 'handoverTimeoutMs' | 'handoverSpreadMs'> {
   /** By `finishTimeoutMs`. */
-  readonly finishMs: number | undefined
+  readonly finishMs: number
   /** By `--finish-timeout`, which replaces the setting, and shortens the other times. */
   readonly deadlineMs: number | undefined
 }
 
 /** The limits are those of a front that is replaced. */
 export function dueAfter(ms: number, limits: Limits): Due {
-  const { handoverTimeoutMs, handoverSpreadMs, finishMs = 0, deadlineMs } = limits
+  const { handoverTimeoutMs, handoverSpreadMs, finishMs, deadlineMs } = limits
   const lastingMs = Math.max(LAST_MS, Math.min(handoverTimeoutMs, deadlineMs ?? handoverTimeoutMs))
   const responsesMs = Math.max(lastingMs, deadlineMs ?? finishMs)
   const dismissMs = lastingMs - GOODBYE_MS

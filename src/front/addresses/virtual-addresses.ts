@@ -79,7 +79,7 @@ export interface AddressesDeps {
   /** Called when a drain of this front begins or ends. */
   readonly onDrain: (isDraining: boolean) => void
   /** For a wait that began at `sinceMs`. */
-  readonly waitLimits?: (sinceMs: number) => TimeLeft
+  readonly waitLimits: (sinceMs: number) => TimeLeft
   /** The responses that replaced processes of this front still run. */
   readonly replacedResponses?: () => number
   /** An operator has put this front back into service. */
@@ -347,7 +347,7 @@ export class VirtualAddresses {
   async #whenPassed(sinceMs: number): Promise<void> {
     const isPassing = (address: string) => this.#passages.at(address)?.passage.role === 'holder'
     const isOver = (): boolean => {
-      const { finishLeftMs = 0, deadlineLeftMs } = this.#deps.waitLimits?.(sinceMs) ?? {}
+      const { finishLeftMs, deadlineLeftMs } = this.#deps.waitLimits(sinceMs)
       const usualLeftMs = sinceMs + this.#config.front.handoverTimeoutMs - performance.now()
       return (deadlineLeftMs ?? Math.max(finishLeftMs, usualLeftMs)) <= 0
     }
@@ -479,7 +479,7 @@ export class VirtualAddresses {
           inherited: open ? [] : this.#inherited.keysAt(address),
           holder: this.#holder,
           onDoubt,
-          isOverdue: () => this.#deps.waitLimits?.(sinceMs).deadlineLeftMs === 0,
+          isOverdue: () => this.#deps.waitLimits(sinceMs).deadlineLeftMs === 0,
         },
         {
           address,
@@ -568,7 +568,7 @@ export class VirtualAddresses {
         isBack,
         shards: this.#servingShards(),
         hasReplacedWork: () => (replacedResponses?.() ?? 0) > 0,
-        timeLeft: () => waitLimits?.(sinceMs) ?? {},
+        timeLeft: () => waitLimits(sinceMs),
       },
       { address, queueBytesMax: room, times: this.#config.front },
     )
@@ -728,7 +728,7 @@ export class VirtualAddresses {
     const views = this.#reachedViews()
     const needed = betterPlace(views, this.#self.id, () => false, this.#hangs)
     const move = needed ?? betterPlace(views, this.#self.id, mayShare, this.#hangs)
-    const canWait = needed === undefined && this.#config.finishTimeoutMs !== undefined
+    const canWait = needed === undefined
     if (move) void this.#move({ ...move, isOptional: canWait, canWait, mayPassOn: !needed })
   }
 

@@ -146,8 +146,7 @@ class LocalCall extends RequestMail implements LocalAttempt {
   #open({ body, headers }: Response): ResultBytes {
     const bytes = ResultBytes.from(body!)
     const { streams } = this.worker!
-    // A move would wait for such a stream. Without that limit, it goes on from here.
-    const isEvents = streams.mayFinish && isEventStream(headers.get('content-type'))
+    const isEvents = isEventStream(headers.get('content-type'))
     const open = {
       isEvents,
       reconnects: isAskedAgain(this.incoming.method, isEvents, this.firstClient),

@@ -59,6 +59,7 @@ export interface HostSetup extends ChildSetup {
   /** For tasks that run beside workers. */
   readonly pool: ConfigFile['pool']
   readonly move: ConfigFile['move']
+  readonly finishTimeoutMs: number
 }
 
 export interface PoolSetup extends ChildSetup {

@@ -22,7 +22,7 @@ interface OpenStream {
 
 interface OpenStreamsDeps {
   readonly clock: Clock
-  readonly finishTimeoutMs: () => number | undefined
+  readonly finishTimeoutMs: () => number
   /** See `FinishTime`. */
   readonly deadlineOf: (sinceMs: number) => number | undefined
   /** Counts a response that does not reach its end. `why` completes "were cut, because". */
@@ -49,12 +49,6 @@ export class OpenStreams {
     return this.#streams.size
   }
 
-  /** Whether responses get time to finish, by the setting or by `--finish-timeout`. */
-  get mayFinish(): boolean {
-    const { finishTimeoutMs, deadlineOf, clock } = this.#deps
-    return (finishTimeoutMs() ?? deadlineOf(this.#commandMs ?? clock.nowMs())) !== undefined
-  }
-
   /** Whether a response runs that a move would disturb, and whose request arrived before that time. */
   hasResponse(beforeMs = Number.POSITIVE_INFINITY): boolean {
     for (const { reconnects, arrivedMs } of this.#streams)
@@ -64,7 +58,7 @@ export class OpenStreams {
 
   /** Whether a move would disturb a response that has not had `finishTimeoutMs` yet. */
   hasYoungResponse(nowMs: number): boolean {
-    const afterMs = nowMs - (this.#deps.finishTimeoutMs() ?? 0)
+    const afterMs = nowMs - this.#deps.finishTimeoutMs()
     for (const { reconnects, arrivedMs } of this.#streams)
       if (!reconnects && arrivedMs > afterMs) return true
     return false
@@ -73,7 +67,7 @@ export class OpenStreams {
   add(stream: OpenStream): void {
     this.#streams.add(stream)
     // An application may begin a response after its worker has left.
-    if (this.#commandMs !== undefined && this.mayFinish) this.#finish(stream)
+    if (this.#commandMs !== undefined) this.#finish(stream)
   }
 
   remove(stream: OpenStream): void {
@@ -118,7 +112,7 @@ export class OpenStreams {
   }
 
   #finish(stream: OpenStream): void {
-    if (stream.isEvents && (stream.reconnects || !this.mayFinish)) this.#endEvents(stream)
+    if (stream.isEvents && stream.reconnects) stream.end()
     else if (!stream.reconnects)
       this.#timer ??= this.#deps.clock.after(LAST_BODY_MS, () => this.#cutOverdue())
   }
@@ -126,10 +120,7 @@ export class OpenStreams {
   #cutOverdue(): void {
     const { clock, finishTimeoutMs, deadlineOf } = this.#deps
     const [nowMs, commandMs] = [clock.nowMs(), this.#commandMs!]
-    const [deadlineMs, limitMs = Number.POSITIVE_INFINITY] = [
-      deadlineOf(commandMs),
-      finishTimeoutMs(),
-    ]
+    const [deadlineMs, limitMs] = [deadlineOf(commandMs), finishTimeoutMs()]
     const limit =
       deadlineMs === undefined
         ? `${limitMs} ms are over (finishTimeoutMs)`
@@ -143,10 +134,7 @@ export class OpenStreams {
   }
 
   #endEvents(stream: OpenStream): void {
-    if (stream.reconnects || !this.mayFinish) stream.end()
-    else stream.cut()
-    if (stream.reconnects) return
-    this.#deps.onCut('they are event streams of workers that have left the process')
-    this.remove(stream)
+    if (stream.reconnects) stream.end()
+    else this.#cut(stream, 'they are event streams of workers that have left the process')
   }
 }

@@ -258,7 +258,7 @@ export class MoveSource {
       return
     }
     worker.instance.endWaits()
-    const mayFinish = !isOptional || (!isForOverload && worker.streams.mayFinish)
+    const mayFinish = !(isOptional && isForOverload)
     const hasResponse = (): boolean => mayFinish && worker.streams.hasResponse(commandMs)
     const decide = (): void => {
       if (this.#core.phase !== 'fence') return

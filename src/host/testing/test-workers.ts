@@ -5,6 +5,7 @@
 
 import { checkedRule } from '../../base/alarm-rule.ts'
 import { AriesError } from '../../base/errors.ts'
+import { FINISH_TIMEOUT_MS, FinishTime } from '../../base/finish-time.ts'
 import { formatWorkerId, parseWorkerId, type WorkerId } from '../../base/identity.ts'
 import { Tokens } from '../../base/keys.ts'
 import { createLogger } from '../../base/log.ts'
@@ -43,6 +44,7 @@ import { passTime } from './time.ts'
 const NODE = 'test'
 const FRONT = { front: NODE, shard: 0, boot: 1 }
 const { clock } = realWorld
+const finishTime = new FinishTime(clock, () => FINISH_TIMEOUT_MS)
 /** Silent, because the test receives errors directly, with their cause. */
 const log = createLogger({ role: 'host', id: NODE }, 'silent')
 
@@ -290,6 +292,7 @@ export class TestWorkers<C extends TestClasses> {
         committer: this.#committer,
         clock,
         log,
+        finishTime,
         work: new HostWork(),
         afterTurns: new Set(),
         active: new ActiveWorkers(),
@@ -337,7 +340,7 @@ export class TestWorkers<C extends TestClasses> {
     const { sections } = source.state
     const target = this.#create(source.id, { sections, version: source.version })
     this.#open.set(name, target)
-    source.retire()
+    source.retire(clock.nowMs())
     for (const session of source.sessions.values()) {
       const carried = session.carry()
       const moved =

@@ -92,8 +92,7 @@ export interface OpenWorkerDeps {
   readonly onDropped: (worker: OpenWorker, why: DropReason) => void
   /** See `OpenStreams`. */
   readonly onCut?: ((why: string) => void) | undefined
-  /** What the node has told the host. It also reaches workers that have left, whose `config` stays as it was. */
-  readonly finishTime?: FinishTime | undefined
+  readonly finishTime: FinishTime
   /** A turn has changed hidden sections. */
   readonly onHiddenChange?: (worker: OpenWorker) => void
   /** A turn deleted the worker and is committed. A new one may have begun in its place. */
@@ -185,8 +184,8 @@ export class OpenWorker {
     })
     this.streams = new OpenStreams({
       clock: deps.clock,
-      finishTimeoutMs: () => deps.finishTime?.settingMs ?? this.config.finishTimeoutMs,
-      deadlineOf: (sinceMs) => deps.finishTime?.deadlineOf(sinceMs, this.name),
+      finishTimeoutMs: () => deps.finishTime.settingMs,
+      deadlineOf: (sinceMs) => deps.finishTime.deadlineOf(sinceMs, this.name),
       onCut: (why) => deps.onCut?.(why),
     })
     this.meter = new WorkerMeter(deps)
@@ -862,8 +861,7 @@ export class OpenWorker {
     scheduler.leave()
     // An application ends with its process.
     if (this.isApplication) return
-    const mayFinish = hasMoved && this.streams.mayFinish
-    if (!mayFinish || !this.streams.hasResponse()) {
+    if (!hasMoved || !this.streams.hasResponse()) {
       scheduler.close()
       return
     }

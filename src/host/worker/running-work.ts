@@ -42,7 +42,7 @@ export function hasLongWork({ turnMs, background }: OpenWorker, nowMs: number): 
 /** Why an optional move leaves the worker where it is. */
 export function staysFor(worker: OpenWorker, nowMs: number): WorkerInfo['staysFor'] {
   if (worker.isApplication) return 'application'
-  if (worker.streams.hasResponse() && worker.streams.mayFinish) return 'response'
+  if (worker.streams.hasResponse()) return 'response'
   return hasLongWork(worker, nowMs) ? 'event' : undefined
 }
 

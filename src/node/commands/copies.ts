@@ -323,7 +323,7 @@ export class Copies {
   }
 
   #endOf(sinceMs: number): number {
-    return Math.min(this.#deadlineMs, this.#deps.finishTime.endOf(sinceMs) ?? sinceMs + GRACE_MS)
+    return Math.min(this.#deadlineMs, this.#deps.finishTime.endOf(sinceMs))
   }
 
   #list(): Omit<CopyList, 'version' | 'network'> {

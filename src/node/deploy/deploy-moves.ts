@@ -218,7 +218,7 @@ export class DeployMoves {
     await wait?.untilFree(id, stepAside)
     if (this.#init.mayWait() || !hosts.stopsFirst(host)) return
     const isWanted = (): boolean => !this.#init.isForced() && stop.why === undefined
-    await waits.begin(isWanted, { worker: id, onlyRequests: true })?.untilFree(id, stepAside)
+    await waits.begin(isWanted, { onlyRequests: true }).untilFree(id, stepAside)
   }
 
   /** All workers of the class send responses. The first whose responses have ended is the canary. */

@@ -56,7 +56,7 @@ interface BalancerInit {
   readonly isStoreFit: () => Promise<boolean>
   /** True while workers move only to relieve memory. */
   readonly onlyUshers: () => boolean
-  readonly finishTimeoutMs?: () => number | undefined
+  readonly finishTimeoutMs: () => number
   /** True while this node should start no moves of its own. */
   readonly isPaused: () => boolean
   /** Evens out the hosts of this node. Workers that it moves stay on the node in this round. */
@@ -155,7 +155,7 @@ export class Balancer {
     const others = sumOf(movable.filter(({ staysFor, cannotMove }) => !staysFor && !cannotMove))
     if (!this.#full.givesUpResponses(total > 0 ? others / total : 0)) return new Set()
     // Otherwise clients could keep their worker here with one response after another.
-    const haveHadTime = fullMs >= (finishTimeoutMs?.() ?? 0)
+    const haveHadTime = fullMs >= finishTimeoutMs()
     const loopMin = (WORK_PART_MIN * total) / Math.max(1, load.workers)
     const yielding = movable.filter(
       (worker) =>

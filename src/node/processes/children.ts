@@ -133,6 +133,7 @@ export class Children {
           limits: config().host,
           pool: config().pool,
           move: config().move,
+          finishTimeoutMs: config().finishTimeoutMs,
         }),
       },
       events,

@@ -41,19 +41,14 @@ export class MoveWaits {
     return { what: `responses of ${names.join(', ')}${more}`, untilMs }
   }
 
-  /** A command begins now. Undefined: moves do not wait. `isWanted`: false ends the wait. */
-  begin(isWanted: () => boolean, terms: WaitTerms = {}): MoveWait | undefined {
-    const { worker, spentMs = 0, onlyRequests = false } = terms
-    const { finishTime, clock } = this.#deps
-    if (finishTime.endOf(clock.nowMs(), worker && formatWorkerId(worker)) === undefined)
-      return undefined
+  /** A command begins now. `isWanted`: false ends the wait. */
+  begin(isWanted: () => boolean, terms: WaitTerms = {}): MoveWait {
+    const { spentMs = 0, onlyRequests = false } = terms
     return new MoveWait(this.#deps, { spentMs, onlyRequests, isWanted, waiting: this.#waiting })
   }
 }
 
 interface WaitTerms {
-  /** The command moves only this worker. */
-  readonly worker?: WorkerId
   /** The part of `finishTimeoutMs` that earlier stages of the command have waited. */
   readonly spentMs?: number
   /** See `BusyQuery`. */
@@ -117,7 +112,7 @@ export class MoveWait {
     const { finishTime } = this.#deps
     return (
       finishTime.deadlineOf(this.#beganMs, formatWorkerId(id)) ??
-      this.#beganMs + (finishTime.settingMs ?? 0) - this.#init.spentMs
+      this.#beganMs + finishTime.settingMs - this.#init.spentMs
     )
   }
 

@@ -1,4 +1,4 @@
-/** Bounds the processes that only finish their responses. With `finishTimeoutMs`, each deploy may leave some for minutes. */
+/** Bounds the processes that only finish their responses. Each deploy may leave some for minutes. */
 import type { FinishTime } from '../../base/finish-time.ts'
 import { formatWorkerId } from '../../base/identity.ts'
 import type { Clock } from '../../base/world.ts'
@@ -8,7 +8,7 @@ import type { Hosts } from '../processes/hosts.ts'
 import type { PoolProcess } from '../processes/pool-process.ts'
 import type { Pools } from '../processes/pools.ts'
 
-/** What an old process gets without `finishTimeoutMs`. */
+/** An old process gets this time even if there are too many of them, or memory is short. */
 export const GRACE_MS = 30_000
 /** Whatever the deadline, a process that is asked to finish has this long for its short requests. */
 const LAST_MS = 1_000
@@ -62,10 +62,7 @@ export class OldProcesses {
   round(): void {
     const old = this.#old
     for (const process of old) this.#endIfOverdue(process)
-    const { finishTime, clock } = this.#deps
-    const mayFinish = ({ retiredMs = clock.nowMs() }: Process): boolean =>
-      finishTime.endOf(retiredMs) !== undefined
-    this.#bound(old.filter(mayFinish))
+    this.#bound(old)
   }
 
   get #old(): Process[] {
@@ -94,7 +91,7 @@ export class OldProcesses {
       return { responsesMs, processMs: responsesMs + saveMs }
     }
     if (outdatedMs === undefined) return undefined
-    const { settingMs = GRACE_MS } = finishTime
+    const { settingMs } = finishTime
     const graceMs = host ? hosts.graceOf(host, settingMs) : settingMs
     return { processMs: Math.max(outdatedMs, finishesSinceMs) + graceMs }
   }
@@ -121,7 +118,6 @@ export class OldProcesses {
     // Hosts end the event streams of their workers by themselves.
     for (const pool of pools.all)
       if (old.includes(pool)) void pool.responses({ ageMsMin: 0, endsEventStreams: true })
-    // No process gets less time than it would without the setting.
     const endable = old.filter((process) => nowMs - this.#retiredMs.get(process)! >= GRACE_MS)
     if (endable.length === 0 || nowMs < this.#nextEndMs) return
     const generations = new Set(old.map(({ generation }) => generation))

@@ -79,36 +79,31 @@ export class RunningWork {
   onCut(count: number, why: string): void {
     if (count === 0) return
     this.cut += count
-    const todo =
-      this.#deps.finishTime.settingMs === undefined
-        ? '`finishTimeoutMs` or `edition: 2` lets responses finish'
-        : 'their clients got an error'
-    const message = `running responses were cut, because ${why}; ${todo}`
+    const message = `running responses were cut, because ${why}; their clients got an error`
     this.#deps.log.warn({ responses: count }, message)
     addLimitCount({ limit: 'finishTimeoutMs', count, message })
   }
 
-  /** The number of long responses. `isOld`: only in processes that are about to end. */
-  count({ isOld = false } = {}): Promise<number> {
-    const processes = this.#processes.filter(({ retiring }) => retiring || !isOld)
+  /** The number of long responses in processes that are about to end. */
+  countOld(): Promise<number> {
+    const processes = this.#processes.filter(({ retiring }) => retiring)
     const query = { ageMsMin: NOTABLE_MS, exceptCallsOf: this.#deps.node }
     // A report also counts short requests and event streams, so it only says that something may be running.
     return this.#ask(query, processes, ({ reportedResponses }) => Math.min(1, reportedResponses))
   }
 
   /**
-   * Resolves when a stop would cut nothing. Cuts what still runs when its time is over. Without a time, waits for nothing.
+   * Resolves when a stop would cut nothing. Cuts what still runs when its time is over.
    * `isBlocked`: a process has not carried out the cut.
    */
   async finish({ commandMs, isEmpty, isWanted }: FinishTerms): Promise<{ isBlocked: boolean }> {
     const { hosts, clock, finishTime } = this.#deps
     let isBlocked = false
-    if (finishTime.endOf(commandMs) === undefined) return { isBlocked }
     const beganMs = clock.nowMs()
     const haveTurnsEnded = this.#watchTurns()
     while (isWanted()) {
       const deadlineMs = finishTime.deadlineOf(commandMs)
-      const { settingMs = 0 } = finishTime
+      const { settingMs } = finishTime
       const untilMs = Math.max(beganMs, deadlineMs ?? beganMs + settingMs)
       const isOver = clock.nowMs() >= untilMs + LAST_MS
       const cuts = isOver && (await haveTurnsEnded())

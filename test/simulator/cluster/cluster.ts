@@ -73,7 +73,7 @@ interface ClusterInit {
   readonly sleepAfterMs?: number | undefined
   /** There is a queue, and a worker has a schedule. */
   readonly hasAllEvents?: boolean
-  /** Moves wait for running work. */
+  /** Undefined: the default. */
   readonly finishTimeoutMs?: number | undefined
 }
 
@@ -151,7 +151,8 @@ export class Cluster {
           { gossip, log, world: realWorld },
           { id, role: 'front', host: '127.0.0.1', setting: () => config.sickMembers },
         )
-        const deps = { log, world: realWorld, membership: gossip, sickWatch }
+        const waitLimits = () => ({ finishLeftMs: config.finishTimeoutMs })
+        const deps = { log, world: realWorld, membership: gossip, sickWatch, waitLimits }
         member.front = new Front(deps, { config, id })
         sickWatch.start(FRONT_PATIENT)
         void this.#started(member, member.front.start())
@@ -327,7 +328,7 @@ function configOf(
     tasks: new Map(),
     classes: resolveClasses(
       files,
-      { ...parsed.host, finishTimeoutMs },
+      parsed.host,
       {
         [CLASS]: { standby, readsMax: 4, sqlBytesMax: SQL_BYTES_MAX },
       },

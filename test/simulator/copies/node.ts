@@ -11,8 +11,8 @@ import { COMMAND, type CopyWorld, type Program } from './world.ts'
 
 /** A node hears a front whose last question is no older. */
 const HEARD_MS = 4_900
-/** What responses get without `finishTimeoutMs`, and at least from code that is taken back or a node that must end. */
-const FINISH_MS = { usual: 30_000, urgent: 5_000, hurried: 1_000 }
+/** What responses get at least from code that is taken back or a node that must end. */
+const FINISH_MS = { urgent: 5_000, hurried: 1_000 }
 /** A wait may take this long beside the time of responses. */
 const PATIENCE_MS = 120_000
 
@@ -76,7 +76,7 @@ export class SimNode {
 
   /** Runs `work` in the process. Resolves with whether it has succeeded, or with false when the process dies. */
   run(what: string, work: () => unknown): Promise<boolean> {
-    const { clock, say, violate, finishTimeoutMs = FINISH_MS.usual } = this.#world
+    const { clock, say, violate, finishTimeoutMs } = this.#world
     const { promise, resolve } = Promise.withResolvers<boolean>()
     const late = clock.after(finishTimeoutMs + PATIENCE_MS, () =>
       violate(`C5 ${what} of ${this.id} does not end`),
@@ -97,7 +97,7 @@ export class SimNode {
   }
 
   checkSignal(program: Program): void {
-    const { clock, violate, finishTimeoutMs = FINISH_MS.usual } = this.#world
+    const { clock, violate, finishTimeoutMs } = this.#world
     const code = this.copies.all.find(({ config }) => config === program.start.config)!
     const { copy } = code.seats.find((seat) => seat.copy?.id === program.start.id)!
     const isUrgent = code.isUrgent() && this.copies.stopsFirst(COMMAND)

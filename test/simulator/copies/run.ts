@@ -10,7 +10,9 @@
  * - C7: without faults, no request is refused, also when a release fails to start.
  * - C8: code that has been replaced gets no requests again.
  */
+
 import { isDeepStrictEqual } from 'node:util'
+import { FINISH_TIMEOUT_MS } from '../../../src/base/finish-time.ts'
 import { VirtualClock } from '../../../src/base/virtual-clock.ts'
 import { randomInt, sample, seededRandom, sleep } from '../../../src/base/world.ts'
 import type { Config } from '../../../src/config/schema.ts'
@@ -52,7 +54,7 @@ export class CopyRun {
       nodes: new Map(),
       states: new Map(),
       programs: new Map(),
-      finishTimeoutMs: [undefined, 10_000, 90_000][randomInt(random, 3)],
+      finishTimeoutMs: [FINISH_TIMEOUT_MS, 10_000, 90_000][randomInt(random, 3)]!,
       isQuiet: seed % 3 === 0,
       hasFaults: false,
       say: (text) => this.#trace.add(`${(clock.nowMs() / 1_000).toFixed(2)} ${text}`),
@@ -108,7 +110,7 @@ export class CopyRun {
     for (const node of this.#nodes) node.isDrained = false
     await sleep(world.clock, REST_MS / 2)
     await this.#catchUp()
-    await sleep(world.clock, (world.finishTimeoutMs ?? 0) + REST_MS)
+    await sleep(world.clock, world.finishTimeoutMs + REST_MS)
     this.#checkAtRest()
   }
 

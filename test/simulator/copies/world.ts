@@ -39,7 +39,7 @@ export interface CopyWorld<Node extends NodeModel = NodeModel> {
   readonly states: Map<string, MemberState>
   /** By the id of the copy. */
   readonly programs: Map<string, Program>
-  readonly finishTimeoutMs: number | undefined
+  readonly finishTimeoutMs: number
   /** The seed has no faults. */
   readonly isQuiet: boolean
   hasFaults: boolean
