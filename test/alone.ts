@@ -2,7 +2,7 @@
 import { textsOf } from './modules.ts'
 
 /** Such clusters and the store's watcher take half a second of silence for a failure, or act on the load of the whole machine. */
-export const MARK =
+const MARK =
   /times: 'production'|gossip: \{ preset: 'local'|heuristics: '(rebalancing|sickness|all)'|\.enableWatcher\(/
 
 /** Whether the file starts such a cluster, or a module of the tests or benchmarks that it names. */

@@ -1,7 +1,5 @@
 /** Builds today's code and the releases. A build takes seconds, so it waits until a check asks for it. */
-import { existsSync } from 'node:fs'
 import { join } from 'node:path'
-import { buildSync } from 'esbuild'
 import { type Build, COMMAND, read, run, write } from './releases.ts'
 
 const builds = new Map<Build, Promise<void>>()
@@ -32,18 +30,4 @@ async function runBuild({ version, folder, modules }: Build): Promise<void> {
   await run('sh', ['-c', scripts.build], { cwd: folder })
   // Its launcher uses the build only below `node_modules`, and the sources start slowly.
   if (isFirst) write(join(folder, COMMAND), "import '../../dist/src/cli/main.js'")
-}
-
-/**
- * Bundles `aries/client` as the release does, without the rest of its build. Returns the file, or undefined if the
- * release has no client.
- */
-export function builtClient({ folder, modules }: Build): string | undefined {
-  const client = modules.find(({ name }) => name === 'aries/client')
-  if (client === undefined) return undefined
-  const outfile = join(folder, 'client.js')
-  if (existsSync(outfile)) return outfile
-  const options = { bundle: true, minify: true, format: 'esm', target: 'es2022' } as const
-  buildSync({ ...options, absWorkingDir: folder, entryPoints: [client.source], outfile })
-  return outfile
 }

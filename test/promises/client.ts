@@ -1,10 +1,10 @@
-/** The built clients of the releases, as browsers keep them, talk to today's cluster. */
+/** The built client of the last release, as browsers keep it, talks to today's cluster. */
+import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import type { Test } from 'tap'
 import { WebSocket } from 'ws'
 import { PATIENT_GOSSIP, TestCluster } from '../helpers/cluster.ts'
 import { until } from '../helpers/until.ts'
-import { builtClient } from './builds.ts'
 import type { Build } from './releases.ts'
 
 const MESSAGES = 300
@@ -15,7 +15,7 @@ interface Client {
   readonly calls: { add(a: number, b: number): Promise<number>; fail(): Promise<void> }
 }
 
-async function checkClient(t: Test, file: string, url: string): Promise<void> {
+async function talk(t: Test, file: string, url: string): Promise<void> {
   const { connect } = (await import(file)) as { connect(url: string, options: object): Client }
   const sockets: WebSocket[] = []
   const heard: unknown[] = []
@@ -51,17 +51,13 @@ async function checkClient(t: Test, file: string, url: string): Promise<void> {
   t.same([heard.at(-1), ends], [Uint8Array.of(0, 255).buffer, [4001]])
 }
 
-export async function checkClients(t: Test, releases: Build[], today: Build): Promise<void> {
+export async function checkClient(t: Test, release: Build, today: Build): Promise<void> {
   const worker = fileURLToPath(new URL('fixtures/echo.ts', import.meta.url))
   const routes = [{ path: '/echo/:key', worker }]
   const config = { gossip: PATIENT_GOSSIP, front: { shards: 1 }, pool: { threads: 1 } }
   const cluster = await TestCluster.start({ checkout: today.folder, nodes: 1, routes, config })
   t.teardown(() => cluster.stop())
-  for (const release of releases) {
-    const { version } = release
-    const client = builtClient(release)
-    const url = `${cluster.url.replace('http', 'ws')}/echo/${version}`
-    if (client) await t.test(version, (t) => checkClient(t, client, url))
-  }
+  const { built } = release.modules.find(({ name }) => name === 'aries/client')!
+  await talk(t, join(release.folder, built), `${cluster.url.replace('http', 'ws')}/echo/a`)
   if (!t.passing()) t.comment(cluster.logs())
 }

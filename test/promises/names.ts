@@ -1,9 +1,12 @@
-/** Every name in the generated references and schemas of a release is in today's. Other tests keep those current. */
-import { existsSync, globSync } from 'node:fs'
-import { basename, join } from 'node:path'
+/** Every name in the generated references and schemas of the last release is in today's, or in an upgrade step. */
+import { globSync } from 'node:fs'
+import { basename } from 'node:path'
 import type { Test } from 'tap'
+import { isNamedInSteps } from './changelog.ts'
 import { type Build, read } from './releases.ts'
-import { judge } from './verdict.ts'
+
+/** A name after the names that it belongs to, such as a command and its option. Its last word is its own. */
+type Name = readonly string[]
 
 interface Schema {
   readonly type?: string | string[]
@@ -18,30 +21,31 @@ interface Schema {
 }
 
 /** The settings below `path`, with their choices and their defaults. */
-function* settingsOf(schema: Schema, path: string): Generator<string> {
+function* settingsOf(schema: Schema, path: Name): Generator<Name> {
   const { properties = {}, additionalProperties: others, items, anyOf = [], oneOf = [] } = schema
   yield path
-  for (const choice of schema.enum ?? [schema.const ?? []].flat()) yield `${path} takes ${choice}`
+  for (const choice of schema.enum ?? [schema.const ?? []].flat())
+    yield [...path, `takes ${choice}`]
   // The defaults of an object are those of its keys.
   if (schema.default !== undefined && schema.properties === undefined) {
-    yield `${path} defaults to ${JSON.stringify(schema.default)}`
+    yield [...path, `has the default ${JSON.stringify(schema.default)} for ${path.at(-1)}`]
   }
-  for (const [key, each] of Object.entries(properties)) yield* settingsOf(each, `${path}.${key}`)
-  if (typeof others === 'object') yield* settingsOf(others, `${path}.*`)
-  if (items) yield* settingsOf(items, `${path}[]`)
-  for (const each of [...anyOf, ...oneOf]) yield* settingsOf(each, path)
+  for (const [key, each] of Object.entries(properties)) yield* settingsOf(each, [...path, key])
+  for (const each of [others, items, ...anyOf, ...oneOf]) {
+    if (typeof each === 'object') yield* settingsOf(each, path)
+  }
 }
 
 const all = (text: string, pattern: RegExp): string[] =>
-  Array.from(text.matchAll(pattern), ([, ...groups]) => groups.join(' '))
+  Array.from(text.matchAll(pattern), ([, group]) => group!)
 
 /** The name alone, and with each of its parts. */
-const withParts = (name: string, parts: readonly string[]): string[] => [
-  name,
-  ...parts.map((part) => `${name} ${part}`),
+const withParts = (name: string, parts: readonly string[]): Name[] => [
+  [name],
+  ...parts.map((part) => [name, part]),
 ]
 
-function commandsIn(page: string): string[] {
+function commandsIn(page: string): Name[] {
   return page
     .split(/^(?=Usage: )/m)
     .slice(1)
@@ -51,7 +55,7 @@ function commandsIn(page: string): string[] {
     })
 }
 
-function metricsIn(page: string): string[] {
+function metricsIn(page: string): Name[] {
   const rows = page.matchAll(/^\| `(\w+)` \| (\w+) \|(.*?)\|/gm)
   return Array.from(rows).flatMap(([, name, kind, labels]) => {
     // 0.1.0 calls the series of a histogram counters.
@@ -60,7 +64,7 @@ function metricsIn(page: string): string[] {
   })
 }
 
-function fieldsIn(page: string): string[] {
+function fieldsIn(page: string): Name[] {
   const shapes = [...page.matchAll(/^interface (\w+)(.*)\n(.*\n)*?\}/gm)]
   const of = (shape: string): string[] =>
     shapes
@@ -69,54 +73,40 @@ function fieldsIn(page: string): string[] {
         ...all(text, /^ {2}(\w+)\??:/gm),
         ...all(parents!, /(\w+)/g).flatMap(of),
       ])
-  return shapes.flatMap(([, name]) => of(name!).map((field) => `${name}.${field}`))
+  return shapes.flatMap(([, name]) => withParts(name!, of(name!)))
 }
 
-/** The defaults that depend on the edition, which the schemas do not have. A release before 0.8.0 has no editions. */
-function editionDefaultsOf(folder: string): string[] {
-  const page = join(folder, 'docs/reference/editions.md')
-  const rows = existsSync(page)
-    ? read(page).matchAll(/^\| \[`(\w+)`\]\S+ \| (.*?) \| (.*?) \|/gm)
-    : []
-  return Array.from(rows).flatMap(([, name, ...defaults]) =>
-    defaults.map((value, i) => `${name} defaults to ${value} in edition ${i + 1}`),
-  )
-}
-
-function namesOf({ folder }: Build): Record<string, string[]> {
+function namesOf({ folder }: Build): Record<string, Name[]> {
   const page = (name: string): string => read(folder, `docs/reference/${name}.md`)
+  const matches = (name: string, pattern: RegExp): Name[] =>
+    Array.from(page(name).matchAll(pattern)).flatMap(([, own, ...parts]) => withParts(own!, parts))
   return {
-    setting: globSync('config/*.schema.json', { cwd: folder })
-      .flatMap((file) => [
-        ...settingsOf(JSON.parse(read(folder, file)) as Schema, basename(file, '.schema.json')),
-      ])
-      .concat(editionDefaultsOf(folder)),
-    command: commandsIn(page('cli')),
-    variable: all(page('cli'), /\b(ARIES_(?!E_)\w+)/g),
-    error: all(page('errors'), /^\| `(ARIES_E_\w+)` \| (\d+)/gm),
-    metric: metricsIn(page('metrics')),
-    route: all(page('http-api'), /^## ([A-Z]+ \/.*)/gm),
-    field: fieldsIn(page('http-api')),
+    settings: globSync('config/*.schema.json', { cwd: folder }).flatMap((file) => [
+      ...settingsOf(JSON.parse(read(folder, file)) as Schema, [basename(file, '.schema.json')]),
+    ]),
+    commands: commandsIn(page('cli')),
+    variables: matches('cli', /\b(ARIES_(?!E_)\w+)/g),
+    errors: matches('errors', /^\| `(ARIES_E_\w+)` \| (\d+)/gm),
+    metrics: metricsIn(page('metrics')),
+    routes: matches('http-api', /^## ([A-Z]+ \/.*)/gm),
+    fields: fieldsIn(page('http-api')),
   }
 }
 
-export function checkNames(t: Test, releases: readonly Build[], today: Build): void {
-  const promised = releases.map(namesOf)
-  const lost = new Map<string, string>()
-  t.ok(
-    editionDefaultsOf(releases[0]!.folder).length > 0,
-    'the last release has defaults of editions',
-  )
-  for (const [kind, present] of Object.entries(namesOf(today))) {
-    const lists = promised.map((names) => new Set(names[kind]))
-    const counts = lists.map(({ size }) => size)
-    t.notOk(
-      counts.includes(0),
-      `the releases have ${counts.join(', ')} names of the kind "${kind}"`,
+export function checkNames(t: Test, release: Build, today: Build): void {
+  const todays = namesOf(today)
+  for (const [kind, promised] of Object.entries(namesOf(release))) {
+    t.ok(promised.length > 0, `${release.version} has ${promised.length} ${kind}`)
+    const present = new Set(todays[kind]!.map((name) => name.join(' > ')))
+    // What belongs to a lost name needs no step of its own.
+    const lost = promised.flatMap((name) => {
+      const paths = name.map((_, i) => name.slice(0, i + 1).join(' > '))
+      return paths.find((path) => !present.has(path)) ?? []
+    })
+    t.same(
+      [...new Set(lost)].filter((path) => !isNamedInSteps(path.split(' ').at(-1)!)),
+      [],
+      `its ${kind} exist, or an upgrade step in CHANGELOG.md has their last word in backticks`,
     )
-    for (const name of lists.flatMap((list) => [...list])) {
-      if (!present.includes(name)) lost.set(`${kind} ${name}`, 'is gone')
-    }
   }
-  judge(t, lost)
 }

@@ -4,10 +4,10 @@ import fs from 'node:fs'
 import { dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
-import { PATCHES, type Patch } from './exceptions.ts'
 
 /** The newest comes first. */
 export const RELEASES = [
+  { version: '0.9.0', commit: '62efb7b7' },
   { version: '0.8.0', commit: '37b60efe' },
   { version: '0.7.0', commit: '13f7177d' },
   { version: '0.6.0', commit: '7bd04193' },
@@ -17,6 +17,7 @@ export const RELEASES = [
   { version: '0.2.0', commit: '39996dae' },
   { version: '0.1.0', commit: '3319445a' },
 ] as const
+export const LAST_RELEASE = RELEASES[0]
 
 export const ROOT = fileURLToPath(new URL('../../', import.meta.url))
 export const COMMAND = 'src/cli/bin.js'
@@ -32,10 +33,7 @@ export interface Build {
   readonly modules: readonly { name: string; source: string; built: string; types: string }[]
 }
 
-/** The files that each patch has changed. */
-type Patched = ReadonlyMap<Patch, readonly string[]>
-
-export type Release = Build & Listed & { readonly patched: Patched }
+export type Release = Build & Listed
 
 export const read = (...path: string[]): string => fs.readFileSync(join(...path), 'utf8')
 
@@ -73,33 +71,17 @@ export function linkPackages(work: string): void {
   }
 }
 
-function patchTests(folder: string): Patched {
-  const patched = new Map(PATCHES.map((patch): [Patch, string[]] => [patch, []]))
-  for (const file of fs.globSync('test/**/*.ts', { cwd: folder })) {
-    const original = read(folder, file)
-    let text = original
-    for (const [[before, now], files] of patched) {
-      if (!text.includes(before)) continue
-      text = text.replaceAll(before, () => now)
-      files.push(file)
-    }
-    if (text !== original) write(join(folder, file), text)
-  }
-  return patched
-}
-
-export async function checkOut(commit: string, folder: string): Promise<Patched> {
+export async function checkOut(commit: string, folder: string): Promise<void> {
   fs.mkdirSync(folder)
   const script = 'git archive --output "$2.tar" "$1" && tar -xf "$2.tar" -C "$2" && rm "$2.tar"'
   await run('sh', ['-c', script, 'sh', commit, folder], { cwd: ROOT })
   fs.symlinkSync('../node_modules', join(folder, 'node_modules'))
-  return patchTests(folder)
 }
 
 export async function copyRelease(work: string, listed: Listed): Promise<Release> {
   const folder = join(work, listed.version)
-  const patched = await checkOut(listed.commit, folder)
-  return { ...packageIn(folder), ...listed, patched }
+  await checkOut(listed.commit, folder)
+  return { ...packageIn(folder), ...listed }
 }
 
 /** Copies the working tree, so that a stale `dist/` does not count and none is replaced. */

@@ -84,7 +84,7 @@ export async function checkStoredData(
       store: database?.url ?? `sqlite:${at('aries.db')}`,
       env: () => ({ ...env, NODE_EXTRA_CA_CERTS: at('ca.crt'), STATE_DIRECTORY: at('state') }),
       config: {
-        ...(edition && { edition }),
+        ...(build === release && edition && { edition }),
         listeners: [
           { http: `127.0.0.1:${plain}` },
           ...(since2 ? [{ http: `127.0.0.1:${secure}`, tls }] : []),

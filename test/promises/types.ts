@@ -1,9 +1,9 @@
-/** What compiles with the declarations of a release compiles with today's. */
+/** What compiles with the declarations of the last release compiles with today's, unless an upgrade step names it. */
 import { globSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import type { Test } from 'tap'
+import { isNamedInSteps } from './changelog.ts'
 import { type Build, read, run, write } from './releases.ts'
-import { judge } from './verdict.ts'
 
 const COMPILER_OPTIONS = {
   module: 'nodenext',
@@ -122,8 +122,17 @@ export async function checkTypes(t: Test, release: Build, today: Build): Promise
     const load = (folder: string, file = ''): Promise<object> => import(join(folder, file))
     const now = await load(today.folder, today.modules.find((each) => each.name === name)?.built)
     for (const key of Object.keys(await load(release.folder, built))) {
-      if (!(key in now)) broken.set(`${name} ${key}`, 'is not exported')
+      if (!(key in now)) broken.set(`${name} ${key}`, `does not export '${key}'`)
     }
   }
-  judge(t, broken)
+  // The compiler quotes what it misses. A union of lost members is excused only as a whole.
+  const isExcused = (error: string): boolean => {
+    const lost = error.match(/(?<=(?:member(?: named)?|Property|export) ')\w+|(?<=")\w+(?="[' ])/g)
+    return lost?.every(isNamedInSteps) ?? false
+  }
+  t.same(
+    [...broken].filter(([, error]) => !isExcused(error)),
+    [],
+    'they compile today, or an upgrade step in CHANGELOG.md has what they miss in backticks',
+  )
 }

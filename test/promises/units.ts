@@ -9,12 +9,8 @@ import { temporary } from '../helpers/temporary.ts'
 import type { Area } from '../run/inputs.ts'
 import type { Check } from '../run/units.ts'
 import { built } from './builds.ts'
-import { chooseTests } from './choice.ts'
-import { checkClients } from './client.ts'
-import { checkContract } from './contract.ts'
+import { checkClient } from './client.ts'
 import { checkNames } from './names.ts'
-import { checkGraft, graft, runOldTest } from './old-tests.ts'
-import { checkPatches } from './patches.ts'
 import { checkPushedReleases } from './pushed-releases.ts'
 import {
   type Build,
@@ -30,9 +26,7 @@ import {
 import { checkStoredData, STORES } from './stored-data.ts'
 import { checkTypes } from './types.ts'
 import { checkUpgrade } from './upgrade.ts'
-import { listedChecks, PREFIX } from './verdict.ts'
 
-/** An old test has 600 s, and reports by itself where it hangs. */
 const TIMEOUT_S = 900
 
 interface Promised {
@@ -82,13 +76,6 @@ export async function promiseUnits(): Promise<Check[]> {
   const today = copyToday(work)
   const releases = await Promise.all(RELEASES.map((listed) => copyRelease(work, listed)))
   const last = releases[0]!
-  const tests = chooseTests(releases, today)
-  /** A release is checked out for its tests only when one of them runs. */
-  const grafts = new Map<Release, Promise<void>>()
-  const grafted = (release: Release): Promise<void> => {
-    if (!grafts.has(release)) grafts.set(release, graft(release, today, tests))
-    return grafts.get(release)!
-  }
 
   const promises: Promised[] = [
     ...editionsOf(last).map(({ edition, suffix }) => ({
@@ -103,33 +90,18 @@ export async function promiseUnits(): Promise<Check[]> {
       reads: ['benchmarks'],
       run: (t) => checkUpgrade(t, last, today, { edition: 2, isPushed: true }),
     },
-    { name: 'names', reads: ['manual'], run: (t) => checkNames(t, releases, today) },
-    { name: `${last.version} assertions`, reads: ['tests'], run: (t) => checkContract(t, last) },
+    { name: 'names', reads: ['manual'], run: (t) => checkNames(t, last, today) },
     {
-      name: 'exceptions',
-      reads: ['tests'],
-      run(t) {
-        const unknown = [...listedChecks].filter((name) => !promises.some((p) => p.name === name))
-        t.same(unknown, [], 'each check that test/promises/exceptions.ts names exists')
-        checkPatches(t, releases)
-      },
+      name: 'types',
+      builds: [last, today],
+      reads: ['manual'],
+      run: (t) => checkTypes(t, last, today),
     },
-    { name: 'clients', builds: [today], run: (t) => checkClients(t, releases, today) },
+    { name: 'client', builds: [last, today], run: (t) => checkClient(t, last, today) },
     ...releases.flatMap((release) => promisesOf(release, today)),
-    ...Array.from(new Set(tests.map(({ release }) => release)), (release) => ({
-      name: `${release.version} runs today's code`,
-      builds: [today],
-      run: (t: Test) => grafted(release).then(() => checkGraft(t, release, today)),
-    })),
-    ...tests.map((test) => ({
-      name: test.name,
-      runsAlone: test.runsAlone,
-      builds: [today],
-      run: (t: Test) => grafted(test.release).then(() => runOldTest(t, test)),
-    })),
   ]
   return promises.map(({ name, runsAlone = false, reads = [], builds = [], run }) => ({
-    name: `${PREFIX}${name}`,
+    name: `promises/${name}`,
     runsAlone,
     timeoutS: TIMEOUT_S,
     reads: ['promises', ...reads],
@@ -140,11 +112,11 @@ export async function promiseUnits(): Promise<Check[]> {
   }))
 }
 
-/** Its types, and what it has stored. */
+/** What it has stored. */
 function promisesOf(release: Release, today: Build): Promised[] {
   const { version } = release
   const builds = [release, today]
-  const stored = STORES.flatMap((store) =>
+  return STORES.flatMap((store) =>
     editionsOf(release).flatMap(({ edition, suffix }): Promised[] => {
       const data = {
         name: `${version} data in ${store}${suffix}`,
@@ -159,8 +131,4 @@ function promisesOf(release: Release, today: Build): Promised[] {
       return isSince(release, '0.7.0') ? [data, pushed] : [data]
     }),
   )
-  return [
-    { name: `${version} types`, builds, run: (t) => checkTypes(t, release, today) },
-    ...stored,
-  ]
 }

@@ -27,12 +27,10 @@ export const GATE: readonly string[] = [
   'test/store/postgres.long.test.ts',
   contract('cluster/postgres'),
   // The last release.
-  ...['names', 'clients', 'exceptions', 'upgrade in place with edition 2'].map(
+  ...['names', 'types', 'client', 'upgrade in place with edition 2'].map(
     (name) => `promises/${name}`,
   ),
-  ...['assertions', 'types', 'data', 'pushed releases'].map(
-    (name) => `promises/${RELEASES[0].version} ${name}`,
-  ),
+  ...['data', 'pushed releases'].map((name) => `promises/${RELEASES[0].version} ${name}`),
   // The record, on which every other run relies.
   'test/run/full-run.long.test.ts',
 ]

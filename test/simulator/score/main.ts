@@ -6,7 +6,7 @@ import { availableParallelism, constants, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Command } from 'commander'
 import { countOption, jsonOption, listOption, wholeNumber } from '../../../loadtest/options.ts'
-import { RELEASES, ROOT } from '../../promises/releases.ts'
+import { LAST_RELEASE, ROOT } from '../../promises/releases.ts'
 import { choose } from './choice.ts'
 import { compare, FALSE_ALARM_CHANCE_MAX, SECOND_ROUND_FACTOR } from './compare.ts'
 import { EXCEPTIONS } from './exceptions.ts'
@@ -38,7 +38,7 @@ const program: Command = new Command('npm run score --')
   )
   .argument('[text...]', 'run only the situations whose titles contain one of these')
   .addOption(listOption('--area', 'run only these areas', AREAS))
-  .option('--against <commit>', 'the release or commit to compare with', RELEASES[0].version)
+  .option('--against <commit>', 'the commit to compare with', LAST_RELEASE.version)
   .addOption(
     countOption(
       '--seeds <n>',
@@ -67,7 +67,7 @@ const { against, seeds, from = randomInt(FRESH.from, FRESH.to) } = options
 if (seeds < SEEDS_MIN) program.error(`error: --seeds must be at least ${SEEDS_MIN} to show a loss`)
 if (from > FRESH.to) program.error(`error: --from must be at most ${FRESH.to}`)
 
-const commit = commitOf(RELEASES.find(({ version }) => version === against)?.commit ?? against)
+const commit = commitOf(against === LAST_RELEASE.version ? LAST_RELEASE.commit : against)
 const exceptions = Object.entries(EXCEPTIONS).find(([key]) => commit.startsWith(key))?.[1] ?? {}
 
 for (const signal of ['SIGINT', 'SIGTERM'] as const) {

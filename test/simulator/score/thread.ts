@@ -9,15 +9,6 @@ export type Question =
   { readonly area: Area } | { readonly area: Area; readonly name: string; readonly seed: number }
 export type Reply = { readonly value: Listed[] | Scores } | { readonly error: string }
 
-/** Releases up to 0.7.0 have no folder `areas/`. These exports name their situations. */
-const OLD_TABLES: Record<Area, readonly [file: string, table: string]> = {
-  overload: ['test/simulator/overload/cases.ts', 'CASE_NAMES'],
-  targets: ['loadtest/balance/situations.ts', 'SITUATIONS'],
-  rebalancing: ['test/simulator/placement-scenes.ts', 'SCENES'],
-  sickness: ['test/simulator/sickness/faults.ts', 'FAULTS'],
-  trials: ['test/simulator/trial-world.ts', 'FAULTS'],
-}
-
 const tree = workerData as string
 const fileOf = (area: Area): string => `test/simulator/score/areas/${area}.ts`
 const has = (file: string): boolean => existsSync(join(tree, file))
@@ -26,14 +17,8 @@ const load = async <T>(file: string, name: string): Promise<T> =>
 const situationsOf = (area: Area): Promise<Situation[]> => load(fileOf(area), 'situations')
 
 async function list(area: Area): Promise<Listed[]> {
-  if (has(fileOf(area))) {
-    const situations = await situationsOf(area)
-    return situations.map(({ name, seedsFactor = 1 }) => ({ area, name, seedsFactor }))
-  }
-  const [file, name] = OLD_TABLES[area]
-  const table = has(file) ? await load<object>(file, name) : []
-  const names = Array.isArray(table) ? table.map((row) => row.name ?? row) : Object.keys(table)
-  return names.map((name) => ({ area, name, seedsFactor: 1 }))
+  const situations = has(fileOf(area)) ? await situationsOf(area) : []
+  return situations.map(({ name, seedsFactor = 1 }) => ({ area, name, seedsFactor }))
 }
 
 async function run(area: Area, name: string, seed: number): Promise<Scores> {
