@@ -66,16 +66,15 @@ export interface FrontInfo {
   readonly status: NodeStatusInfo
   readonly traffic: TrafficInfo
   readonly upstreams: readonly UpstreamInfo[]
-  /** Absent before 0.6.0. */
-  readonly listeners?: readonly ListenerInfo[]
-  /** The number of certificates in use, and the 20 that expire first. Absent before 0.6.0. */
-  readonly certificates?: {
+  readonly listeners: readonly ListenerInfo[]
+  /** The number of certificates in use, and the 20 that expire first. */
+  readonly certificates: {
     readonly total: number
     readonly firstToExpire: readonly CertificateEnd[]
   }
 }
 
-export type FrontOverview = Required<Omit<FrontInfo, 'status' | 'upstreams'>>
+export type FrontOverview = Omit<FrontInfo, 'status' | 'upstreams'>
 
 export interface ListenerInfo {
   /** As in the configuration. */

@@ -1,7 +1,6 @@
 import type { LimitCount } from '../base/limits.ts'
 import type { GossipDriver, KnownMember, MemberState } from '../gossip/types.ts'
 import type { ClusterKeys } from '../wire/keys/cluster-keys.ts'
-import { encrypts } from '../wire/keys/encryption.ts'
 import type { MetricTable } from './metrics.ts'
 
 const STATES: readonly MemberState[] = ['alive', 'suspect', 'unreachable', 'left']
@@ -44,15 +43,15 @@ export const MEMBER_METRICS: MetricTable<GossipDriver> = [
   [
     {
       name: 'aries_node_encrypts',
-      help: '1 for each node that accepts encrypted connections. Connections between machines are encrypted when all nodes do.',
+      help: '1 for each node that serves, because all nodes accept encrypted connections.',
       kind: 'gauge',
       labels: ['node'],
     },
     (membership) =>
-      membership.members().flatMap((m): [Record<string, string>, number][] => {
-        const can = m.role === 'node' ? encrypts(m) : undefined
-        return can === undefined ? [] : [[{ node: m.id }, Number(can)]]
-      }),
+      membership
+        .members()
+        .filter(({ meta }) => meta.hostPorts.length > 0)
+        .map(({ id }) => [{ node: id }, 1]),
   ],
   [
     {

@@ -6,7 +6,7 @@ import { age } from './text.ts'
 
 /** Fronts of one cluster have the same listeners, so their connections are added up. */
 export function listenerTable({ fronts }: { fronts: readonly FrontInfo[] }): Html | undefined {
-  const all = fronts.flatMap(({ listeners = [] }) => listeners)
+  const all = fronts.flatMap(({ listeners }) => listeners)
   const groups = Map.groupBy(all, ({ protocol, address }) => `${protocol} ${address}`)
   const rows = Array.from(groups.values(), (same) => {
     const { address, name, protocol, tls } = same[0]!
@@ -24,7 +24,7 @@ export function listenerTable({ fronts }: { fronts: readonly FrontInfo[] }): Htm
 export function certificateTable({ fronts }: { fronts: readonly FrontInfo[] }): Html | undefined {
   const all = fronts
     .flatMap(({ status, certificates }) =>
-      (certificates?.firstToExpire ?? []).map((each) => ({ ...each, front: status.id })),
+      certificates.firstToExpire.map((each) => ({ ...each, front: status.id })),
     )
     .toSorted((a, b) => a.untilMs - b.untilMs)
   if (all.length === 0) return undefined
@@ -41,7 +41,7 @@ export function certificateTable({ fronts }: { fronts: readonly FrontInfo[] }): 
       same.map(({ front }) => front).join(', '),
     ]
   })
-  const total = Math.max(...fronts.map(({ certificates }) => certificates?.total ?? 0))
+  const total = Math.max(...fronts.map(({ certificates }) => certificates.total))
   const part = total > rows.length ? html` <small>the first of ${total} to expire</small>` : ''
   const titles = ['subject', 'valid until', 'expires', 'from', 'fronts']
   return html`<h2>Certificates${part}</h2>${table(titles, rows)}`

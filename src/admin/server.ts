@@ -55,7 +55,7 @@ export class AdminServer {
       isMember: (host) => view.cluster().members.some((member) => member.host === host),
     })
     this.#handlers = handlersOf(deps, {
-      terms: () => ({ keys: keys.keys, encryption: terms().encryption }),
+      terms: () => ({ keys: keys.keys }),
       canReadState: (request) => this.#guard.allows(OPERATIONS.state, request),
     })
     this.#server = createLimitedServer((request, response) => void this.#serve(request, response))

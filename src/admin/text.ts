@@ -9,7 +9,7 @@ import type { WantedValue } from '../config/schema/routes.ts'
 import type { Backend, Route } from '../config/schema.ts'
 import { isRegexPath } from '../config/text/key-parts.ts'
 import { formatQuantity } from '../config/text/units.ts'
-import type { CandidateCost, Caution, Decision } from '../placement/types.ts'
+import type { CandidateCost, Decision } from '../placement/types.ts'
 import { exitCodeOfJob, type JobInfo } from '../wire/job.ts'
 import type {
   MoveReport,
@@ -266,7 +266,6 @@ export function explainText(detail: WorkerDetail): string {
   const lines = [`${formatWorkerId(detail)} lives on ${node} under epoch ${epoch}`]
   if (standby) lines.push(`its standby is on ${standby}`)
   if (cannotMove) lines.push(`it cannot move now: ${harmless(cannotMove)}`)
-  if (detail.caution) lines.push(...cautionLines(node, detail.caution))
   for (const one of traffic ?? []) lines.push(trafficLine(one))
   lines.push(
     '',
@@ -279,15 +278,6 @@ export function explainText(detail: WorkerDetail): string {
   for (const one of earlier) lines.push('', ...decisionLines(one, 'before'))
   if (lastMove) lines.push('', 'last move', moveText(lastMove))
   return lines.join('\n')
-}
-
-function cautionLines(node: string, { times, peers, ageMs, promised, brought }: Caution): string[] {
-  const part = (fraction: number): string => `${Math.round(100 * Math.max(0, fraction))}%`
-  const result = `narrowed a difference by ${part(brought)} of a node, not by ${part(promised)}`
-  return [
-    `${node} is careful: it moves work only for ${times} times the usual difference in load`,
-    `  ${age(ageMs)} ago, moves to ${peers.join(', ')} had ${result}`,
-  ]
 }
 
 function trafficLine(traffic: WorkerTraffic): string {

@@ -23,8 +23,8 @@ export interface TrafficCounts {
   readonly targets: Readonly<Record<string, Counts>>
   /** The routes that had requests in the last 15 minutes. */
   readonly recent: readonly string[]
-  /** The latest requests of each route: at least a hundred, if it has had so many. Fronts of 0.7.0 omit it. */
-  readonly latest?: Readonly<Record<string, Counts>>
+  /** The latest requests of each route: at least a hundred, if it has had so many. */
+  readonly latest: Readonly<Record<string, Counts>>
 }
 
 export interface Counts {
@@ -32,7 +32,7 @@ export interface Counts {
   readonly errors: number
   /** Requests that took more than a second. */
   readonly slow: number
-  /** Requests whose client left before the end of the response. Fronts of 0.7.0 omit it. */
+  /** Requests whose client left before the end of the response. Only routes count them. */
   readonly abandoned?: number
 }
 

@@ -18,8 +18,7 @@ export interface UpstreamInfo {
   readonly outMs: number
   /** Time that 99% of its recent responses took at most. For the server of a TCP listener: the time to connect. */
   readonly p99Ms?: number | undefined
-  /** A front of release 0.4.0 sends none. */
-  readonly backends?: readonly BackendUse[]
+  readonly backends: readonly BackendUse[]
   readonly servers?: readonly ServerInfo[]
   /** Why the host name no longer resolves. `servers` are then those of the last successful lookup. */
   readonly nameFault?: string
@@ -46,8 +45,6 @@ export interface BackendUse {
 export function byBackend<Info extends UpstreamInfo>(
   infos: readonly Info[],
 ): Map<string, (Info & BackendUse)[]> {
-  const rows = infos.flatMap((info) =>
-    (info.backends ?? [{ name: '', queued: 0 }]).map((use) => ({ ...info, ...use })),
-  )
+  const rows = infos.flatMap((info) => info.backends.map((use) => ({ ...info, ...use })))
   return Map.groupBy(rows, ({ name }) => name)
 }

@@ -23,8 +23,7 @@ export function adminTokens(keys: readonly string[]): string[] {
 
 /**
  * The keys, and after them the other spellings of each that members accept. Windows leaves a byte-order mark, a
- * carriage return or a space in variables. A member uses its key as it got it, because one of release 0.3.0 that got
- * the same accepts nothing else.
+ * carriage return or a space in variables. A member sends and seals with its key as it got it.
  */
 export function withSpellings(keys: readonly string[]): string[] {
   const spellings = keys.flatMap((each) => {
@@ -54,8 +53,6 @@ export interface MemberCredentials {
   /** Empty: no token is sent, and every request is accepted. */
   readonly tokens: readonly string[]
   readonly tlsKeys: readonly TlsKey[]
-  /** Connections to other machines are encrypted. If false, only when the other side starts TLS. */
-  readonly encrypts: boolean
   /** Other machines must encrypt. */
   readonly requiresTls: boolean
 }
@@ -63,17 +60,20 @@ export interface MemberCredentials {
 export const NO_TOKENS: MemberCredentials = {
   tokens: [],
   tlsKeys: [],
-  encrypts: false,
   requiresTls: false,
 }
 
-export function tokenSet(
-  keys: readonly string[],
-  { encrypts, requiresTls }: Pick<MemberCredentials, 'encrypts' | 'requiresTls'>,
-): MemberCredentials {
+export function credentialsFor({
+  keys,
+  encryption,
+}: {
+  readonly keys: readonly string[]
+  readonly encryption?: 'preferred' | 'required'
+}): MemberCredentials {
   if (keys.length === 0) return NO_TOKENS
   const accepted = withSpellings(keys)
-  return { tokens: dataTokens(accepted), tlsKeys: tlsKeysOf(accepted), encrypts, requiresTls }
+  const requiresTls = encryption === 'required'
+  return { tokens: dataTokens(accepted), tlsKeys: tlsKeysOf(accepted), requiresTls }
 }
 
 export function tlsKeysOf(keys: readonly string[]): TlsKey[] {
@@ -104,9 +104,9 @@ export class Tokens {
     return this.#set.tokens[0] ?? ''
   }
 
-  /** Encrypts connections to other machines. Undefined: they are plain. */
+  /** Encrypts connections to other machines. Undefined: the cluster has no key. */
   get tlsKey(): TlsKey | undefined {
-    return this.#set.encrypts ? this.#set.tlsKeys[0] : undefined
+    return this.#set.tlsKeys[0]
   }
 
   get tlsKeys(): readonly TlsKey[] {

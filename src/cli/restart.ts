@@ -65,7 +65,7 @@ function remarkOnReplaced({ id, replaced = [] }: NodeStatusInfo): void {
     remark(`${id} still runs ${busy.map(replacedText).join(', ')}; --finish-timeout shortens that`)
 }
 
-/** A member of 0.6.0 does not follow a changed link, and a machine may have been forgotten. */
+/** The upgrade may have missed a machine. */
 function remarkOnVersion({ id, version }: NodeStatusInfo): void {
   if (version === VERSION) return
   remark(
@@ -336,7 +336,7 @@ class NodeRestart {
     } catch (error) {
       await this.#giveUp(before, error)
     }
-    // The stop would wait for the blocked process a second time. A node of 0.8.0 lacks the call.
+    // The stop would wait for the blocked process a second time.
     const order = { id, command: randomUUID(), leftMs: 0 }
     if (this.#isBlocked) await this.#client.call('deadline', order).catch(() => undefined)
   }

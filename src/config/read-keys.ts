@@ -5,19 +5,17 @@ import type { Config } from './schema.ts'
 import { interpolate, verbatim } from './text/interpolate.ts'
 import { Problems } from './text/problems.ts'
 
-const NAMES = ['key', 'keyFile', 'certificate', 'encryption'] as const
+const NAMES = ['key', 'keyFile', 'certificate'] as const
 
 /**
- * Returns the cluster keys of a configuration, or none if it or its key file cannot be read, and whether members must
- * encrypt. The rest of the configuration may be invalid, and other environment variables may be unset.
+ * Returns the cluster keys of a configuration, or none if it or its key file cannot be read.
+ * The rest of the configuration may be invalid, and other environment variables may be unset.
  */
-export async function readKeys(
-  configFile: string,
-): Promise<Pick<Config, 'keys' | 'certificate'> & { readonly encryption?: 'required' }> {
+export async function readKeys(configFile: string): Promise<Pick<Config, 'keys' | 'certificate'>> {
   const problems = new Problems(configFile)
   const document = await ConfigDocument.read(configFile, undefined, problems, NAMES)
   if (document === undefined) return { keys: [] }
-  const { key, keyFile, certificate, encryption } = Object(document.data) as {
+  const { key, keyFile, certificate } = Object(document.data) as {
     [N in (typeof NAMES)[number]]?: unknown
   }
   const data = {
@@ -29,7 +27,6 @@ export async function readKeys(
   return {
     keys: problems.count === 0 ? keys : [],
     ...(files && { certificate: memberFiles(files, dirname(configFile)) }),
-    ...(interpolated(encryption) === 'required' && { encryption: 'required' }),
   }
 }
 

@@ -59,7 +59,7 @@ export const configSchema = z
       .enum(['preferred', 'required'])
       .default('preferred')
       .describe(
-        'Encryption of connections between members on different machines, by the cluster key. `preferred`: as soon as all nodes support it. `required`: members also refuse plain connections from other machines.',
+        'Encryption of connections between members on different machines, by the cluster key. `preferred`: members encrypt the connections that they open. `required`: they also refuse plain connections from other machines.',
       ),
     store: z
       .string()

@@ -12,7 +12,7 @@ import type { TrafficCounts } from '../admin/traffic-info.ts'
 import type { UpstreamInfo } from '../admin/upstream-info.ts'
 import { parseAddress } from '../base/address.ts'
 import type { Certificate } from '../base/certificate.ts'
-import { Tokens } from '../base/keys.ts'
+import { credentialsFor } from '../base/keys.ts'
 import type { Logger } from '../base/log.ts'
 import { setReplacedBytes } from '../base/memory-budget.ts'
 import { threadsByDefault } from '../base/resources.ts'
@@ -28,7 +28,6 @@ import type { SickWatch } from '../member/sick-watch.ts'
 import { isMachineUp } from '../net/machine-probe.ts'
 import { type ServingSockets, servingSockets } from '../net/ring/transport.ts'
 import { RateTable } from '../route/rate-table.ts'
-import { credentialsFor } from '../wire/keys/encryption.ts'
 import type { Peers } from '../wire/peers.ts'
 import { DATA_BYTES_MAX } from '../wire/sessions/message-data.ts'
 import type { Acme, AcmeFailures } from './acme/acme.ts'
@@ -151,7 +150,6 @@ export class Front {
   #unsubscribe: () => void = () => {}
   /** Changes of the configuration are applied one after the other. */
   #configChange: Promise<void> = Promise.resolve()
-  readonly #tokens = new Tokens()
 
   constructor(deps: FrontDeps, init: FrontInit) {
     const { log, world, dns } = deps
@@ -289,7 +287,7 @@ export class Front {
     const inheritance = {
       sockets: await this.#shards.sockets(),
       members: this.#deps.membership.members(),
-      names: this.states.foundNames,
+      names: this.states.names,
       checked: this.states.checked(),
       unhealthy: this.states.unhealthy(),
       draining: this.states.draining(),
@@ -479,8 +477,6 @@ export class Front {
       throw thrown
     }
     this.#config = config
-    // A change of a member may have sent the earlier keys meanwhile.
-    this.#tellTokens()
     this.#listeners = listeners
     this.requests.setKeep(recordedMax(config))
     this.spans.set(config.front.trace?.export)
@@ -585,7 +581,7 @@ export class Front {
       health: config.health,
       placementCandidates: config.placement.candidates,
       virtualAddresses: virtualAddressesOf(config.map).map(({ address }) => address),
-      tokens: credentialsFor(config, this.#deps.membership.members()),
+      tokens: credentialsFor(config),
       logLevel: this.#deps.log.level,
     }
   }
@@ -604,7 +600,6 @@ export class Front {
     this.#refreshBoard()
     const nodes = this.#writer.views([member])
     if (nodes.length > 0) this.#shards.tellAll('nodes', { nodes })
-    this.#tellTokens()
     this.#copies?.onMembersChanged()
     const { role, state, id } = member
     if (role === 'node' && before !== undefined && state !== before) void this.#tellSilence(member)
@@ -626,11 +621,6 @@ export class Front {
       node: id,
       silence: state === 'suspect' ? state : 'machine-dead',
     })
-  }
-
-  #tellTokens(): void {
-    const tokens = credentialsFor(this.#config, this.#deps.membership.members())
-    if (this.#tokens.set(tokens)) this.#shards.tellAll('tokens', { tokens })
   }
 
   #shardReports(): TrafficReports {

@@ -232,7 +232,7 @@ class RunningFront implements Running {
   async #join(isDraining: boolean): Promise<void> {
     try {
       await this.#member.joiner?.start()
-      await this.#followAddresses({ held: [], isDraining })
+      await this.#followAddresses({ held: [], isDraining, clients: [] })
     } catch (error) {
       await this.#front.stop('hurried')
       throw error

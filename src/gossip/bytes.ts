@@ -109,8 +109,8 @@ export class Reader {
   }
 
   /**
-   * An IP address as text. A name would make this member look it up. Members of release 0.2.0, which
-   * get it too, refuse packets with capitals or a zone.
+   * An IP address as text. A name would make this member look it up. Running members of 0.9.0, which
+   * get it too, expect no capitals and no zone.
    */
   address(): string {
     const length = this.atMost(this.u8(), ADDRESS_BYTES_MAX)

@@ -40,7 +40,7 @@ export class JoinedMembers {
       if (!place || boot <= entry.boot || isSame(entry.place, place)) return false
       entry.place = place
     } else {
-      // Members of older versions pass the claim on without the address.
+      // Only a later boot can give its own address up.
       const isOld = place ? boot < entry.boot : boot <= entry.boot
       if (isOld || entry.address === place?.host) return false
       entry.address = place?.host

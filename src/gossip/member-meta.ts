@@ -23,7 +23,7 @@ function sameAdvert(a: Release | undefined, b: Release | undefined): boolean {
   )
 }
 
-/** Ignores `release`, which members of 0.6.0 drop when they pass a claim on. */
+/** Ignores `release`. */
 export function sameMeta(a: MemberMeta, b: MemberMeta): boolean {
   return (
     a.incarnation === b.incarnation &&

@@ -247,14 +247,6 @@ export function applyClaim(entry: Entry, claim: Claim, nowMs: number): boolean {
   return true
 }
 
-/** Adds the release to a claim that first came through a member of 0.6.0. Returns whether it was missing. */
-export function completeMeta(entry: Entry, { boot, version, meta }: Claim): boolean {
-  const isSameVersion = entry.boot === boot && entry.version === version
-  if (!isSameVersion || entry.meta.release || !meta.release) return false
-  entry.meta = meta
-  return true
-}
-
 /** The state that this member acts on: the one in the claim, or our private doubt. */
 export function effectiveState(entry: Entry): MemberState {
   return entry.doubt && isSeen(entry) ? entry.doubt.state : entry.state
@@ -277,7 +269,7 @@ export function currentPlace({ place, address }: Pick<Entry, 'place' | 'address'
 
 /**
  * The role of a member that is not in the map, by its ports in messages. A front has no data port.
- * Its admin port stands in that field too, because members of other versions refuse a 0 there.
+ * Its admin port stands in that field too, because running members of 0.9.0 expect no 0 there.
  */
 export function joinedRole(data: number, admin: number): Pick<Place, 'role' | 'dataPort'> {
   return data === admin ? { role: 'front', dataPort: 0 } : { role: 'node', dataPort: data }

@@ -12,7 +12,6 @@ import {
   type Claim,
   claimOf,
   compareClaims,
-  completeMeta,
   type Entry,
   effectiveState,
   type HeldMap,
@@ -192,13 +191,11 @@ export class Members {
       return
     }
     const hasMoved = this.joined.updateAddress(entry, claim)
-    const isCompleted = completeMeta(entry, claim)
     const { length } = this.#transitions
     if (compareClaims(claim, entry) === 0) this.#confirm(entry, claim.accusers, nowMs)
     else this.#admit(entry, claim, claim.accusers.length > 0 ? claim.accusers : [from], nowMs)
     const isReported = this.#transitions.length > length
-    if ((hasMoved || isCompleted) && !isReported)
-      this.#transitions.push({ entry, before: effectiveState(entry) })
+    if (hasMoved && !isReported) this.#transitions.push({ entry, before: effectiveState(entry) })
   }
 
   forget(nowMs: number): Entry[] {

@@ -79,10 +79,7 @@ const PROBES = FLAG.ping | FLAG.ask
 const ANSWERS = FLAG.ack | FLAG.nack
 const SYNCS = FLAG.syncAsk | FLAG.syncAnswer
 const ITEM = { padding: 0, claim: 1, load: 2, rows: 3, release: 128, notice: 129 }
-/**
- * From this type on, an item begins with the number of its further bytes, and members skip types that they do not know.
- * Members of 0.4.0 and earlier reject the whole packet, so only 0.6.0 and later may send such items.
- */
+/** From this type on, an item begins with the number of its further bytes, and members skip types that they do not know. */
 const SKIPPABLE_ITEM_MIN = 128
 /** Most rows in one section. The count is one byte. */
 const ROWS_MAX = 255
@@ -336,7 +333,7 @@ function readMeta(reader: Reader): MemberMeta {
 
 /**
  * A sickness travels as one to three further zeros at the end of the ports, which have one zero of their own, and lateness
- * as four more. Members of 0.6.0 ignore these, and pass them on, which they would not do with a new item.
+ * as four more. Running members of 0.9.0 speak this form.
  */
 function portsWithSickness({ hostPorts, sickness, isLate }: MemberMeta): readonly number[] {
   const length = (sickness ? 1 + SICKNESSES.indexOf(sickness) : 0) + (isLate ? LATE_ZEROS : 0)

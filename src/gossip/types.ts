@@ -88,7 +88,7 @@ export interface MemberMeta {
   readonly capacity?: Capacity
   /** Identifies its store: see `Store.id`. A front has none. */
   readonly store?: number
-  /** Absent before 0.7.0, and in claims that a member of 0.6.0 has passed on. */
+  /** Absent until the member has announced it. */
   readonly release?: Release | undefined
 }
 
@@ -224,7 +224,7 @@ export interface GossipDriver extends Membership {
   setMap(map: ClusterMap, leaving?: readonly Place[]): void
   /** Admits a node that is not in the map and announces it to all members. */
   join(node: JoinedNode): void
-  /** Sends each text in a datagram of its own, which may be lost. Members of 0.6.0 ignore it. */
+  /** Sends each text in a datagram of its own, which may be lost. */
   tell(notices: readonly Notice[]): void
   /** Gets the texts that other members tell this one. */
   onNotice: (notice: Notice) => void

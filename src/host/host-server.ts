@@ -349,7 +349,6 @@ export class HostServer implements ServerHandlers {
         headers: fields,
         body,
         calls: fields.get(HEADER.call),
-        takesStreams: fields.get(HEADER.streams) !== undefined,
         key,
         holder:
           key === undefined

@@ -13,7 +13,7 @@ import type { Clock } from '../base/world.ts'
 import { longestTurnMs } from '../config/classes.ts'
 import { nodeTransport } from '../net/node-transport.ts'
 import type { Store } from '../store/store.ts'
-import { HEADER, type HostAddress } from '../wire/headers.ts'
+import type { HostAddress } from '../wire/headers.ts'
 import { Links } from '../wire/links.ts'
 import type { ResponseQuery } from '../wire/rpc.ts'
 import { type ApplicationLoad, applicationOf } from '../worker/application.ts'
@@ -235,8 +235,7 @@ export class Host {
         tokens: this.#tokens,
         bodyBytesMax: limits.bodyBytesMax,
         upgrades: {
-          [SESSION_PROTOCOL]: (socket, { fields }) =>
-            this.#sessions.connect(socket, fields.get(HEADER.data) !== undefined),
+          [SESSION_PROTOCOL]: (socket) => this.#sessions.connect(socket),
           'aries-move': (socket) => this.#moves.accept(socket),
           'aries-standby': (socket) => this.#standbys.accept(socket),
         },
@@ -469,7 +468,6 @@ export class Host {
 
     tokens: ({ tokens }: { tokens: MemberCredentials }) => {
       this.#tokens.set(tokens)
-      this.#links.renew()
       this.#server.http1.closeOldLinks()
     },
     /** The password or another part of the store's URL changed that new connections use. */

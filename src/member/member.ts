@@ -1,6 +1,7 @@
 /** What fronts and nodes have in common. A `Front` or a `Node` is built on it. */
 import type { NodeCalls } from '../admin/operations.ts'
-import { Tokens } from '../base/keys.ts'
+import { isLoopback } from '../base/address.ts'
+import { credentialsFor, Tokens } from '../base/keys.ts'
 import type { Logger } from '../base/log.ts'
 import { VERSION } from '../base/version.ts'
 import type { World } from '../base/world.ts'
@@ -10,7 +11,6 @@ import type { Config, FrontEntry, NodeEntry } from '../config/schema.ts'
 import { gossipNotes } from '../gossip/notes.ts'
 import type { GossipDriver, Release } from '../gossip/types.ts'
 import type { ClusterKeys } from '../wire/keys/cluster-keys.ts'
-import { credentialsFor, linkKind, plainLinkNotes } from '../wire/keys/encryption.ts'
 import { Peers } from '../wire/peers.ts'
 import type { NodeStatusInfo } from '../wire/rpc.ts'
 import { Joiner } from './joiner.ts'
@@ -101,8 +101,7 @@ export class Member<Driver extends GossipDriver = GossipDriver> {
     this.started = config
     this.#startedMs = world.clock.nowMs()
     this.#keys = config.keys
-    this.tokens = new Tokens(credentialsFor(config, gossip.members()))
-    gossip.onChange(() => void this.#renewTokens())
+    this.tokens = new Tokens(credentialsFor(config))
     this.differences = new ReleaseDifferences({ membership: gossip, clock: world.clock })
     gossip.onChange(() => this.differences.update())
     this.announce()
@@ -165,7 +164,7 @@ export class Member<Driver extends GossipDriver = GossipDriver> {
   status({ ready, notes, lastNotes, ...own }: OwnStatus): NodeStatusInfo {
     const { role, config, gossip, tokens, clusterKeys } = this
     const { id } = this.entry
-    const members = gossip.members()
+    const isLocal = gossip.members().every(({ host }) => isLoopback(host))
     const limits = this.limits.list()
     const all = [
       this.refusal,
@@ -174,7 +173,6 @@ export class Member<Driver extends GossipDriver = GossipDriver> {
       ...notes,
       ...this.sickWatch.notes(),
       ...gossipNotes(gossip.report(), config.map),
-      ...plainLinkNotes(members, tokens),
       ...(clusterKeys?.notes() ?? []),
       ...lastNotes,
     ]
@@ -189,7 +187,7 @@ export class Member<Driver extends GossipDriver = GossipDriver> {
       mapEpoch: config.map.epoch,
       ...own,
       ...(limits.length > 0 && { limits }),
-      links: linkKind(members, tokens),
+      links: isLocal ? 'local' : tokens.tlsKey ? 'encrypted' : 'plain',
       ...(clusterKeys?.untilMs !== undefined && { certificateUntilMs: clusterKeys.untilMs }),
     }
   }
@@ -201,11 +199,8 @@ export class Member<Driver extends GossipDriver = GossipDriver> {
     return this.#renewTokens()
   }
 
-  /** They depend on the keys, and on whether all nodes take TLS. */
   async #renewTokens(): Promise<void> {
     const terms = { keys: this.#keys, encryption: this.config.encryption }
-    if (!this.tokens.set(credentialsFor(terms, this.gossip.members()))) return
-    this.peers.renew()
-    await this.onTokens()
+    if (this.tokens.set(credentialsFor(terms))) await this.onTokens()
   }
 }

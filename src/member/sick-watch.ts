@@ -208,7 +208,7 @@ function otherOf(member: KnownMember): Other {
     isLate: meta.isLate && member.state !== 'left' && !member.refused,
     release: releaseOf(member),
     silentMs: member.loadAgeMs,
-    answersProbes: isSeen(member) && meta.release !== undefined,
+    answersProbes: isSeen(member),
   }
 }
 

@@ -61,7 +61,7 @@ const FUNCTIONS: NodeFunctions = {
     const wait = waits.begin(() => to !== node.id && placer.exclusion(to) === undefined)
     await wait.untilFree(id)
     await placer.prepare(id)
-    // A node of 0.5 lacks the call. The move reports all other trouble.
+    // The move reports any trouble with the target.
     if (placer.exclusion(to) === undefined) await peers.call(to, 'keep', id).catch(() => undefined)
     if (!open.has(id)) throw notOwner(id, undefined)
     return mover.move(id, to, placer.decided(id, to, 'operator'), { wait })

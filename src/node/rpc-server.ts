@@ -83,7 +83,7 @@ export class RpcServer {
   }
 
   async #serve(request: IncomingMessage, response: ServerResponse): Promise<void> {
-    // Connections from the time when some member could not encrypt yet are not kept.
+    // A running member of 0.9.0 speaks plainly until it has heard a node. Such connections are not kept.
     if (isPlain(request) && this.#tokens.tlsKey !== undefined) response.shouldKeepAlive = false
     try {
       this.#authorize(request)

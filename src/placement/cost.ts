@@ -97,7 +97,7 @@ export function scaleOf(loads: Iterable<LoadVector>): Scale {
   return { workers, requestsPerCore, ...(isPerCore && { isPerCore }) }
 }
 
-/** A load of gossip, with `loop` as the sum over the loops. Gossip has their mean, which members of 0.5 understand. */
+/** A load of gossip, with `loop` as the sum over the loops. Gossip has their mean, which running members of 0.9.0 expect. */
 export function withLoops(load: LoadVector): LoadVector {
   const loops = Math.round(load.connectionsMax / CONNECTIONS_PER_LOOP)
   return loops > 1 ? { ...load, loops, loop: load.loop * loops } : load

@@ -1,6 +1,6 @@
 /**
  * Two limits can end a host: that of its heap, and the memory of its machine or cgroup. A node reports the fuller one as
- * its memory, so cost, ushering and admission treat both alike, also in members of older releases.
+ * its memory, so cost, ushering and admission treat both alike.
  */
 import type { LoadVector } from '../gossip/types.ts'
 import { USHER } from './limits.ts'

@@ -117,15 +117,6 @@ export interface Decision {
   readonly failure?: string
 }
 
-/** Why a node moved workers only for a larger gain than usual. */
-export interface Caution {
-  readonly times: number
-  readonly peers: readonly string[]
-  readonly ageMs: number
-  readonly promised: number
-  readonly brought: number
-}
-
 /** The traffic between a worker and its peers on some nodes. */
 export interface Traffic {
   /** The traffic stays local when the worker is on one of these nodes. */

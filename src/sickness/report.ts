@@ -23,7 +23,7 @@ export interface Report {
   readonly isWorking?: boolean
   /** The sender is a front that an operator has drained. */
   readonly isDrained?: boolean
-  /** The sender is a node that is probably sick, and peers test the store. Members of 0.7.0 know only this, and no `doubt`. */
+  /** The sender is a node that is probably sick, and peers test the store. */
   readonly isSuspect?: boolean
   /** The sender is a node whose clients fare clearly worse than those of its peers, with the evidence. */
   readonly doubt?: Doubt

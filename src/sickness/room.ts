@@ -23,7 +23,6 @@ export interface Other {
   readonly release: string | undefined
   /** The age of the last news of a node that gossip has brought, by whatever path. */
   readonly silentMs?: number
-  /** False for members before 0.7.0. */
   readonly answersProbes: boolean
 }
 

@@ -310,8 +310,7 @@ export interface Store extends JobStore {
   holds?(node: string, incarnation: Incarnation): Promise<boolean>
   /**
    * Refuses all further renewals of the node's current incarnation, which stays active and keeps its workers. The sign of
-   * the stored end of the lease marks that, so a node of 0.6.0 undoes it by its next renewal. Undefined: the node has
-   * never registered.
+   * the stored end of the lease marks that. Undefined: the node has never registered.
    */
   revoke(node: string): Promise<NodeRecord | undefined>
   /** Ends the incarnation as planned. Idempotent. */

@@ -6,11 +6,8 @@ import { tlsKeysOf } from '../base/keys.ts'
 import type { Config } from '../config/schema.ts'
 import { connectSecurely } from '../net/member-tls.ts'
 
-/** `encryption`: `required` excludes admin ports that know no TLS, as those of release 0.2.0. */
-export type AdminTerms = Partial<Pick<Config, 'encryption'>> & Pick<Config, 'keys'>
+export type AdminTerms = Pick<Config, 'keys'>
 
-/** The server speaks no TLS. */
-const PLAIN_SERVER = 'ERR_SSL_WRONG_VERSION_NUMBER'
 /** The server does not have the key. */
 export const UNKNOWN_KEY = 'ERR_SSL_SSL/TLS_ALERT_HANDSHAKE_FAILURE'
 
@@ -33,11 +30,7 @@ export function adminConnector(
   }
 }
 
-async function openTo(
-  to: Address,
-  { keys, encryption }: AdminTerms,
-  signal: AbortSignal,
-): Promise<Socket> {
+async function openTo(to: Address, { keys }: AdminTerms, signal: AbortSignal): Promise<Socket> {
   const tlsKeys = isLoopback(to.host) ? [] : tlsKeysOf(keys)
   for (const [i, key] of tlsKeys.entries()) {
     const socket = connectSecurely(to, key)
@@ -47,7 +40,6 @@ async function openTo(
       // A server with a certificate shows that to a client whose key it does not have (RFC 8446 §4.2.11).
       if (socket.authorizationError) Object.assign(thrown as Error, { code: UNKNOWN_KEY })
       const { code } = thrown as NodeJS.ErrnoException
-      if (code === PLAIN_SERVER && encryption !== 'required') break
       if (code !== UNKNOWN_KEY || i === tlsKeys.length - 1) throw thrown
     }
   }

@@ -27,9 +27,9 @@ export const HEADER = {
   ifNew: 'aries-if-new',
   /** To a host: name of the called method. The body holds its arguments (`Outgoing`). */
   call: 'aries-call',
-  /** To a host: the caller can read a result that is a stream (`RESULT_STREAM`). */
+  /** Sent with each call. A running host of 0.9.0 expects it, and otherwise refuses a result that is a stream. */
   streams: 'aries-streams',
-  /** Set: the sender accepts the data of session messages in separate frames; see `sessions/message-data.ts`. */
+  /** Both ends of a session link send it. A running member of 0.9.0 expects it, and otherwise limits messages to 4 MiB. */
   data: 'aries-data',
   /** To a host: the workers that are waiting for this call, outermost first (see `formatChain`). */
   chain: 'aries-chain',
@@ -82,7 +82,7 @@ export const HOLDS = '!'
 
 /**
  * The value of `HEADER.load` beside `HEADER.fault`: the pool does not know the task, or its module does not load there. So
- * the task has not begun. Fronts of every version keep that header from clients.
+ * the task has not begun. Fronts keep that header from clients.
  */
 export const LACKS_TASK = 'lacks-task'
 

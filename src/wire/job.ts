@@ -38,7 +38,7 @@ export interface JobInfo extends JobSpec {
   readonly node: string | null
   /** Number of times it was started. */
   readonly runs: number
-  /** How many of these runs a drain or a stop of their node ended. Release 0.2.0 leaves it as it is. */
+  /** How many of these runs a drain or a stop of their node ended. Stored data of 0.2.0 lacks it. */
   readonly drainedRuns?: number
   /** Wall-clock times; null until the event happens. */
   readonly queuedMs: number

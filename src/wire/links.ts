@@ -1,7 +1,7 @@
 /**
  * The connections of this thread to processes of other members, except those of gossip. Requests to
  * one process share a link (see `MuxLink`). Bulk data has a connection of its own, and so has what
- * must not queue behind other data. Processes of release 0.1 have no links.
+ * must not queue behind other data.
  */
 import type { Duplex } from 'node:stream'
 import type { buildConnector } from 'undici'
@@ -63,8 +63,7 @@ export interface ConnectionOptions {
 }
 
 interface ConnectHandlers {
-  /** `fields`: of the answer to the upgrade. */
-  readonly opened: (stream: Duplex, fields?: Fields) => void
+  readonly opened: (stream: Duplex) => void
   readonly failed: (error: Unreachable) => void
 }
 
@@ -144,12 +143,12 @@ export class Links {
       stream?.destroy()
       handlers.failed(new Unreachable(to, why))
     }
-    const succeed = (fields?: Fields): void => {
+    const succeed = (): void => {
       if (isDone) return
       end()
       keepAlive(stream!)
       resetWhenStuck(stream!)
-      handlers.opened(stream!, fields)
+      handlers.opened(stream!)
     }
     const begin = (): void => {
       if (isDone) return
@@ -157,10 +156,10 @@ export class Links {
       stream = shared ?? this.connect(to)
       stream.on('error', fail)
       if (protocol !== undefined) {
-        const switched = (fields: Fields, rest: Buffer): void => {
+        const switched = (_: Fields, rest: Buffer): void => {
           removeHandler(stream!)
           if (rest.length > 0) stream!.unshift(rest)
-          succeed(fields)
+          succeed()
         }
         requestUpgrade(stream, { to, protocol, lines, token: this.token }, switched, fail)
       } else if (shared) succeed()
@@ -202,14 +201,6 @@ export class Links {
   /** Like `nodeDown`, for the process at this address. */
   addressDown({ host, port }: Address): void {
     this.#processes.get(`${host}:${port}`)?.close()
-  }
-
-  /**
-   * The tokens have changed. Plain links that are now to be encrypted close after their last
-   * stream.
-   */
-  renew(): void {
-    for (const processLinks of this.#processes.values()) processLinks.renew()
   }
 
   /** Closes the links after their last stream. Others can be opened. */
@@ -320,11 +311,6 @@ class ProcessLinks {
   close(): void {
     this.#opening?.destroy()
     for (const link of this.#links) link.close()
-  }
-
-  renew(): void {
-    if (this.#tokens.tlsKey === undefined) return
-    for (const link of this.#links) if (link.canBeRead) link.close()
   }
 
   destroy(): void {

@@ -160,10 +160,6 @@ export class Peers<Calls extends Record<keyof Calls, { params: unknown; result: 
     this.#links.destroy()
   }
 
-  renew(): void {
-    this.#links.renew()
-  }
-
   #memberOf(node: string): KnownMember {
     const member = this.#membership.member(node)
     if (member?.role === 'node') return node === this.#membership.selfId ? asLocal(member) : member

@@ -6,7 +6,7 @@
 import type { WorkerId } from '../base/identity.ts'
 import type { LimitCount } from '../base/limits.ts'
 import type { JoinedNode } from '../gossip/types.ts'
-import type { Caution, Decision } from '../placement/types.ts'
+import type { Decision } from '../placement/types.ts'
 import type { CopiesQuestion, CopyInfo, CopyList } from './copies.ts'
 import type { ChangedNotes, KnownNotes, NoteChange } from './front-notes.ts'
 import type { JobInfo, JobUsage } from './job.ts'
@@ -196,8 +196,6 @@ export interface WorkerDetail extends WorkerInfo {
   /** Earlier decisions, newest first. */
   readonly earlier?: readonly Decision[]
   readonly lastMove?: MoveReport
-  /** Nodes no longer report it. */
-  readonly caution?: Caution
 }
 
 export interface StayedWorker {
@@ -256,10 +254,9 @@ export interface ResponsesInfo {
   /** Those that still run in processes with old code, and the time that such a process gets. */
   readonly finishing: number
   readonly finishTimeoutMs: number
-  /** The time until the last of those processes is ended. Absent before 0.9.0. */
+  /** The time until the last of those processes is ended. Absent: none runs. */
   readonly leftMs?: number
-  /** Absent before 0.9.0. */
-  readonly aborted?: Aborted
+  readonly aborted: Aborted
 }
 
 /** Start of a node's status note while a command waits for running work. */
@@ -282,7 +279,7 @@ export interface DeployReport {
   /** Why the deploy stopped; null when the new code is active. */
   readonly failure: string | null
   readonly ms: number
-  /** The fingerprint of the new code. Absent: it is not known, as before 0.7.0. */
+  /** The fingerprint of the new code. Absent: it is not known. */
   readonly fingerprint?: number
   /** The same for the old code. */
   readonly oldFingerprint?: number
@@ -373,9 +370,9 @@ export interface Rpc {
   jobusage: { params: Record<string, never>; result: readonly JobUsage[] }
   /** A node in a trial: the order of its leader. No report: the node takes no part in that trial. */
   trialround: { params: TrialOrder; result: { readonly report?: NodeReport } }
-  /** Any node: the copies of its commands. Nodes of 0.8.0 lack the call. */
+  /** Any node: the copies of its commands. */
   copies: { params: CopiesQuestion; result: CopyList }
-  /** Any node: what its rollback or undo has found. Nodes of 0.8.0 lack the call. */
+  /** Any node: what its rollback or undo has found. */
   hanging: { params: Record<string, never>; result: readonly ClassEvidence[] }
   /** The node's own view, for `aries status`. */
   status: { params: Record<string, never>; result: NodeStatusInfo }
@@ -416,12 +413,12 @@ export interface HostInfo {
 export interface StoreReport {
   /** 0: the node has no lease. */
   readonly incarnation: number
-  /** Its renewals have been in time for a whole lease. Absent before 0.6.0. */
-  readonly isStoreUp?: boolean
-  /** Time since the store last confirmed its lease. Absent before 0.7.0. */
-  readonly storeAgeMs?: number
-  /** One of its recent renewals failed or was late. Absent before 0.7.0. */
-  readonly wasStoreSlow?: boolean
+  /** Its renewals have been in time for a whole lease. */
+  readonly isStoreUp: boolean
+  /** Time since the store last confirmed its lease. */
+  readonly storeAgeMs: number
+  /** One of its recent renewals failed or was late. */
+  readonly wasStoreSlow: boolean
 }
 
 export interface NodeStatusInfo {
@@ -483,7 +480,7 @@ export interface NodeStatusInfo {
     readonly responses: number
     readonly leftMs?: number | undefined
   }
-  /** Of a front: its replaced processes that still have connections. Those of 0.8.0 are missing. */
+  /** Of a front: its replaced processes that still have connections. */
   readonly replaced?: readonly ReplacedFrontInfo[]
 }
 

@@ -19,7 +19,7 @@ export function unpack(text: string): unknown {
 }
 
 /** Whether JSON alone would read the text in another way. */
-export function isMarked(text: string): boolean {
+function isMarked(text: string): boolean {
   return text.includes(MARK_IN_JSON)
 }
 

@@ -3,7 +3,7 @@
  * on then: no message is lost, repeated or out of order. It imports next to nothing, so that it stays small.
  */
 
-import { isMarked, pack, unpack } from './client-values.ts'
+import { pack, unpack } from './client-values.ts'
 
 type AnyClass = abstract new (...args: never[]) => object
 type Data = string | ArrayBuffer | ArrayBufferView<ArrayBuffer>
@@ -68,8 +68,6 @@ export interface Connection<C> {
 interface PendingCall {
   resolve(value: unknown): void
   reject(error: unknown): void
-  /** Repeats the call in the format of 0.2.0. */
-  readonly resendAsJson: (() => Promise<unknown>) | undefined
 }
 
 const BACKOFF_MS = 50
@@ -190,30 +188,19 @@ export function connect<C = unknown>(
     socket!.send(`a${receivedCount}`)
   }
 
-  const sendCall = (text: string, resendAsJson?: PendingCall['resendAsJson']): Promise<unknown> =>
+  /** See `host/worker/sessions/client-calls.ts` for the format. */
+  const call = (method: string, args: unknown[]): Promise<unknown> =>
     new Promise((resolve, reject) => {
-      enqueue(`${CALL}[${++callId},${text}]`)
-      calls.set(callId, { resolve, reject, resendAsJson })
+      const packed = pack(args)
+      enqueue(`${CALL}[${++callId},"",${packed},${JSON.stringify(method)}]`)
+      calls.set(callId, { resolve, reject })
     })
 
-  /**
-   * The name after the arguments shows that the client decodes all types. Hosts of 0.2.0 would misread arguments that
-   * are not JSON, but refuse an empty name. The call is then repeated as JSON.
-   */
-  const call = async (method: string, args: unknown[]): Promise<unknown> => {
-    const [name, packed] = [JSON.stringify(method), pack(args)]
-    if (!isMarked(packed)) return sendCall(`${name},${packed},${name}`)
-    return sendCall(`"",${packed},${name}`, async () =>
-      sendCall(`${name},${JSON.stringify(unpack(packed))}`),
-    )
-  }
-
   const onAnswer = (text: string): void => {
-    const [id, value, code, isNew] = unpack(text.slice(1)) as [number, unknown, string?, unknown?]
+    const [id, value, code] = unpack(text.slice(1)) as [number, unknown, string?]
     const pending = calls.get(id)
     calls.delete(id)
-    if (code && !isNew && pending?.resendAsJson) pending.resolve(pending.resendAsJson())
-    else if (code) pending?.reject(failure(code))
+    if (code) pending?.reject(failure(code))
     else pending?.resolve(value)
   }
 

@@ -76,7 +76,7 @@ type PackedError = [
   errors?: unknown,
 ]
 
-// msgpackr loses the stack and cannot read its own AggregateErrors. Members of 0.2.0 ignore the new fields.
+// msgpackr loses the stack and cannot read its own AggregateErrors. Stored data of 0.2.0 lacks the last two fields.
 addExtension({
   Class: Error,
   type: 0x65,
@@ -171,8 +171,8 @@ export function decodeValue(bytes: Uint8Array): unknown {
 }
 
 /**
- * Prefix of a section with a rank. msgpackr writes the same bytes before an object that has references to it, so
- * every version of Aries can read the section. The numbers of such objects are small; ranks have the highest bit set.
+ * Prefix of a section with a rank. msgpackr writes the same bytes before an object that has references to it, and
+ * stored data has this form. The numbers of such objects are small; ranks have the highest bit set.
  */
 const RANK_MARK = [0xd6, 0x69] as const
 const RANK_BYTES = 6

@@ -16,7 +16,7 @@ const HEAD_BYTES = 6
 
 /**
  * Appends V8's structured clone of the value, which must be one that structured clone accepts. The bytes in between are
- * a msgpackr string table (its type `b`), so members of 0.2.0 skip the clone and read the packed value.
+ * a msgpackr string table (its type `b`), so a Node that cannot read the clone can still read the packed value.
  */
 export function withClone(packed: Uint8Array, value: unknown): Uint8Array {
   const clone = serialize(withErrors(value))

@@ -75,7 +75,7 @@ t.test(
     })
     t.teardown(() => Promise.all(all.map((each) => each.stop())))
     for (const each of all.slice(1)) await each.start()
-    await all[0]!.start({ held, isDraining: false })
+    await all[0]!.start({ held, isDraining: false, clients: [] })
     await asked.promise
     // After this time, the status names each front that has no link yet.
     skipTime(t, 50_000)

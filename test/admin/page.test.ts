@@ -30,7 +30,9 @@ const STATUS = {
   mapEpoch: 1,
   processes: [],
 } as const
+const NO_LISTENERS = { listeners: [], certificates: { total: 0, firstToExpire: [] } }
 const UPSTREAM = {
+  backends: [{ name: '', queued: 0 }],
   url: 'http://a',
   state: 'in',
   forMs: 0,
@@ -56,6 +58,7 @@ t.test('escapes text that strangers can choose', async (t) => {
         status: STATUS,
         traffic: { all: series([], [], []), routes: {}, targets: {} },
         upstreams: [{ ...UPSTREAM, url: `http://a/${evil}`, state: 'out', why: evil }],
+        ...NO_LISTENERS,
       },
     ],
     query: { order: 'load', limit: 1, contains: evil },
@@ -72,6 +75,7 @@ t.test('adds up the traffic of all fronts, and shows their views of an upstream'
     status: { ...STATUS, id },
     traffic: { all: its, routes: { '/a': its }, targets: { 'http://a': its } },
     upstreams: [{ ...UPSTREAM, state }],
+    ...NO_LISTENERS,
   })
   const text = pageText({
     ...EMPTY,

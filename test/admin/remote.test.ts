@@ -76,7 +76,7 @@ t.test('if encryption is required, others may only use the public API without TL
 /** Reaches this machine, but is no loopback address. */
 const HOST = '0.0.0.0'
 
-/** An admin port that says whether it was asked plainly. `keys`: undefined for release 0.2.0. */
+/** An admin port that says whether it was asked plainly. Without `keys`, it speaks no TLS. */
 async function start(t: Test, keys?: readonly string[]) {
   const asked: string[] = []
   const server: Server = createServer(({ socket }, response) => {
@@ -102,13 +102,10 @@ t.test('commands encrypt calls to other machines, with any accepted key', async 
   await t.rejects(ask({ keys: ['another'] }), { message: /it has another cluster key/ })
 })
 
-t.test('members of release 0.2.0 are asked plainly, unless encryption is required', async (t) => {
+t.test('a port of another machine that speaks no TLS never gets the token', async (t) => {
   const { ask, asked } = await start(t)
-  await ask({ keys: ['old'] })
-  await t.rejects(ask({ keys: ['old'], encryption: 'required' }), {
-    code: 'ARIES_E_ADMIN_UNREACHABLE',
-  })
-  t.same(asked, ['plain'])
+  await t.rejects(ask({ keys: ['old'] }), { message: /it speaks no TLS/ })
+  t.same(asked, [])
 })
 
 t.test('a silent server does not block a command', async (t) => {

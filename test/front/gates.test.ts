@@ -62,7 +62,7 @@ t.test('a successor begins with the limit of its predecessor', async (t) => {
 })
 
 t.test('a successor refuses nothing for long on the word of its predecessor', async (t) => {
-  // A gate of 0.6.0 took slow servers for full ones, and had a limit of two.
+  // The predecessor took slow servers for full ones, and had a limit of two.
   const slow = { ms: 2_000, baseMs: 60, inFlight: 2 }
   const model = {
     kinds: [],

@@ -1,4 +1,3 @@
-import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import t from 'tap'
 import { FrontProcess } from '../../src/front/handover/channel.ts'
@@ -13,32 +12,18 @@ const MESSAGE = {
   absent: undefined,
   list: ['undefined', null],
 }
-const ECHOES = {
-  json: `import { tellParent, unpack } from '${CHANNEL}'
-    process.once('message', (message) => tellParent(unpack(message)))
-    tellParent({ type: 'began' })`,
-  advanced: `process.once('message', (message) => process.send(message))
-    process.send({ type: 'began' })`,
-}
+const ECHO = `import { tellParent, unpack } from '${CHANNEL}'
+  process.once('message', (message) => tellParent(unpack(message)))
+  tellParent({ type: 'began' })`
 
-for (const [format, script] of Object.entries(ECHOES)) {
-  t.test(`a process that needs the format "${format}" gets all values`, async (t) => {
-    let used: string | undefined
-    const child = new FrontProcess(({ serialization, env }) => {
-      used = serialization
-      const args = ['--input-type=module', '-e', script]
-      return spawn(process.execPath, args, {
-        serialization,
-        env,
-        stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
-      })
-    })
-    t.teardown(() => child.kill('SIGKILL'))
-    t.match(await once(child, 'message'), [{ type: 'began' }])
-    child.send(MESSAGE)
-    t.strictSame([used, (await once(child, 'message'))[0]], [format, MESSAGE])
-  })
-}
+t.test('the channel to a new process carries all values', async (t) => {
+  const command = { file: process.execPath, args: ['--input-type=module', '-e', ECHO] }
+  const child = new FrontProcess(command, ['ignore', 'ignore', 'inherit', 'ipc'], {})
+  t.teardown(() => child.kill('SIGKILL'))
+  t.match(await once(child, 'message'), [{ type: 'began' }])
+  child.send(MESSAGE)
+  t.strictSame((await once(child, 'message'))[0], MESSAGE)
+})
 
 t.test(
   'a silent main thread is a hang after two minutes, or after 10 s if a shard is silent, too',

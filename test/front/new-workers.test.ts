@@ -5,8 +5,7 @@ import { mayGuess, NewWorkers } from '../../src/front/balance/new-workers.ts'
 import { Nodes } from '../../src/front/balance/nodes.ts'
 import { meanLoad } from '../../src/placement/cost.ts'
 import { HOLDS } from '../../src/wire/headers.ts'
-import { ENCRYPTION_MARK } from '../../src/wire/keys/encryption.ts'
-import { announcedPorts } from '../../src/wire/keys/host-ports.ts'
+import { announcedPorts, ENCRYPTION_MARK } from '../../src/wire/keys/host-ports.ts'
 import { IDLE } from './stubs.ts'
 
 const MACHINE = { cpuCapacity: 2, memoryBytes: 1e9, memoryBytesMax: 4e9, requestsMax: 64 }

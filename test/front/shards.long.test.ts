@@ -30,7 +30,15 @@ const refused = { ...config, routes: [{ path: '/x', worker: '/w/x.ts' }] }
 
 function twoShards(config: ShardConfig): Shards {
   const shared = { board: new Board().buffer, rates: new RateTable().buffer, counts: undefined }
-  const known = { nodes: [], names: new Map(), unhealthy: [], challenges: [], draining: [] }
+  const known = {
+    nodes: [],
+    names: new Map(),
+    unhealthy: [],
+    down: [],
+    checked: [],
+    challenges: [],
+    draining: [],
+  }
   return new Shards(
     {
       log,

@@ -133,7 +133,7 @@ export class StubMembership implements Membership {
   }
 }
 
-/** A port of a member. It knows no links, like those of release 0.1. */
+/** A port of a member. It refuses links. */
 export function serveMember(t: Teardown, handle: RequestListener): Promise<Listening<Server>> {
   return serve(t, (request, response) => {
     if (request.headers.upgrade === LINK_PROTOCOL) response.writeHead(400).end()

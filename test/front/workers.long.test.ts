@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import t from 'tap'
 import { formatOwner, type OwnerAddress } from '../../src/wire/headers.ts'
-import { ENCRYPTION_MARK } from '../../src/wire/keys/encryption.ts'
+import { ENCRYPTION_MARK } from '../../src/wire/keys/host-ports.ts'
 import { ask } from '../helpers/ask.ts'
 import type { Teardown } from '../helpers/teardown.ts'
 import { until } from '../helpers/until.ts'

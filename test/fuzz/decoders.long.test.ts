@@ -133,7 +133,6 @@ t.test('session frames', async (t) => {
   const batch = new FrameBatch(() => undefined)
   for (const frame of frames) batch.add(frame)
   batch.acknowledge(sid, 2)
-  batch.acceptsDataFrames = true
   for (const n of [3, 4]) batch.add({ type: 'message', sid, n, data: 'x'.repeat(2_000) })
   const together = batch.take()!
   t.equal(new FrameDecoder().push(together).length, frames.length + 3)
@@ -169,7 +168,14 @@ t.test('moves and standbys: messages', async (t) => {
         { type: 'sections', seq: 3, set: SECTIONS } as never,
         { type: 'changes', seq: 4, set: SECTIONS, remove: ['old'] } as never,
         { type: 'probe', n: 1 } as never,
-        { type: 'fence', seq: 4, ...check, whole: SECTIONS, sessions: [{ id: 'a' }] } as never,
+        {
+          type: 'fence',
+          seq: 4,
+          ...check,
+          whole: SECTIONS,
+          sessions: [{ id: 'a' }],
+          past: { heapBytes: 0, badShare: 0 },
+        } as never,
         { type: 'abort', why: 'x' } as never,
       ],
     ],

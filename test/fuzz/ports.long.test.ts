@@ -148,7 +148,14 @@ t.test('links to the host', async () => {
   const words = [
     { type: 'prepare', worker, from: 'n9', epoch: 3, stateBytes: 900, version: 1 },
     { type: 'sections', seq: 3, set },
-    { type: 'fence', seq: 3, ...check, whole: set, sessions: [{}] },
+    {
+      type: 'fence',
+      seq: 3,
+      ...check,
+      whole: set,
+      sessions: [{}],
+      past: { heapBytes: 0, badShare: 0 },
+    },
     { type: 'follow', stream: 1, worker, from: 'n9', epoch: 3, stateBytes: 9 },
     { type: 'sections', stream: 1, seq: 3, set },
     { type: 'copied', stream: 1, seq: 3, committed: 3, ...check },

@@ -79,7 +79,7 @@ t.test('refutes false claims about itself', async (t) => {
   }
 })
 
-t.test('a claim that has lost its release at a member of 0.6.0 does no harm', async (t) => {
+t.test('a claim carries what its member runs', async (t) => {
   const bench = new Bench(3)
   const trialPool = { port: 4_000, percent: 5 }
   const release = {
@@ -89,16 +89,11 @@ t.test('a claim that has lost its release at a member of 0.6.0 does no harm', as
     deploying: 'workers',
     trialPool,
   } as const
-  bench.hear('n2', { claims: [claim('n3')] })
   const writer = new PacketWriter(1_000)
   writer.begin({}, 1_000)
-  writer.claim(claim('n3', { meta: { ...NO_META, release } }))
+  writer.claim(claim('n3', { version: 2, meta: { ...NO_META, release } }))
   bench.hear('n3', decodePacket(writer.finish())!)
   t.same(bench.core.member('n3', 0)?.meta.release, release)
-
-  bench.handle({ type: 'meta', meta: { release } })
-  bench.hear('n2', { claims: [claim('n1', { version: 2 })] })
-  t.equal(bench.state('n1'), 'alive 0.2', 'its own claim is not taken for that of another process')
 })
 
 t.test('the same boot with other metadata was another process', async (t) => {
@@ -240,7 +235,7 @@ t.test('packets carry the address of a joined member, which must be an IP addres
   writer.begin({}, 1_000)
   writer.claim(front)
   t.strictSame(decodePacket(writer.finish())?.claims, [front], 'that of a front')
-  // Members of release 0.2.0 refuse packets with the last two.
+  // Running members of 0.9.0 refuse packets with the last two.
   const refused = [
     'evil.example',
     'fa.de',

@@ -16,8 +16,7 @@ export class FakeTarget {
   /** A target that takes each worker, and then does what the test wants. */
   static ready(t: Test, react: React = () => undefined): FakeTarget {
     const target = new FakeTarget((message, it, socket) => {
-      if (message.type === 'prepare')
-        it.say(socket, { type: 'prepared', classVersion: 0, takesPacked: true })
+      if (message.type === 'prepare') it.say(socket, { type: 'prepared', classVersion: 0 })
       if (message.type === 'probe') it.say(socket, { type: 'applied', n: message.n })
       react(message, it, socket)
     })

@@ -33,19 +33,12 @@ export class LinkClient {
     })
   }
 
-  /** `isOld`: as a front of version 0.2.0, which has a connection for sessions alone. */
   static async connect(
     port: number,
     hello = { front: 'f1', shard: 0, boot: 1 },
-    isOld = false,
   ): Promise<LinkClient> {
     const links = new Links(transport, new Tokens())
-    const wanted = {
-      ownConnection: isOld,
-      protocol: 'aries-session',
-      lines: isOld ? '' : 'aries-data: 1\r\n',
-      timeoutMs: 60_000,
-    }
+    const wanted = { ownConnection: false, protocol: 'aries-session', timeoutMs: 60_000 }
     const socket = await new Promise<Duplex>((opened, failed) => {
       links.reach({ node: 'n1', host: '127.0.0.1', port }, wanted, { opened, failed })
     })

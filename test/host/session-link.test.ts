@@ -11,8 +11,8 @@ t.test('keeps a front that reads steadily, and disconnects one that stops', asyn
     createServer(),
   )
   const nothing = (): undefined => undefined
-  const handlers = { frame: nothing, closed: nothing, bytes: nothing, tooLarge: nothing }
-  const link = new SessionLink(socket, handlers, false)
+  const handlers = { frame: nothing, closed: nothing, bytes: nothing }
+  const link = new SessionLink(socket, handlers)
   const data = Buffer.alloc(1_000_000)
   for (let n = 1; n <= 60; n++) link.send({ type: 'message', sid: 's', n, data })
   await until('it is written', () => socket.writableLength > 0)

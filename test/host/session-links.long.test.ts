@@ -88,32 +88,25 @@ t.test('a front that attaches to a session gets all its messages', async (t) => 
   t.match(await second!.next('close', closed), { code: 4000, reason: 'as asked' })
 })
 
-for (const isOld of [false, true]) {
-  t.test(
-    isOld
-      ? 'a front of 0.2.0 that reads late gets everything'
-      : 'a broadcast crosses a link once, and moves once',
-    async (t) => {
-      const host = await SpoiledHost.start(t)
-      await host.open(probe)
-      const front = await LinkClient.connect(host.port, undefined, isOld)
-      t.teardown(() => front.close())
-      for (let i = 0; i < 60; i++) front.open(`s${i}`, 'probe/p')
-      await until('all are in', () => front.all('accept').length === 60)
-      for (const [i, kind] of (isOld ? ['text'] : ['text', 'binary', 'binary&news']).entries()) {
-        const before = front.bytes
-        front.setReading(false)
-        await host.request(probe, { path: `/?do=tell&bytes=1000000&${kind}` })
-        front.setReading(true)
-        const large = () => front.all('message').filter(({ data }) => data.length === 1_000_000)
-        await until('all have it', () => large().length === (i + 1) * 60)
-        if (!isOld) t.ok(front.bytes - before < 1_100_000, kind)
-      }
-      const { bytes } = await host.move(probe, await FakeTarget.taking(t).start('n2'))
-      t.ok(bytes < 3_300_000)
-    },
-  )
-}
+t.test('a broadcast crosses a link once, and moves once', async (t) => {
+  const host = await SpoiledHost.start(t)
+  await host.open(probe)
+  const front = await LinkClient.connect(host.port)
+  t.teardown(() => front.close())
+  for (let i = 0; i < 60; i++) front.open(`s${i}`, 'probe/p')
+  await until('all are in', () => front.all('accept').length === 60)
+  for (const [i, kind] of ['text', 'binary', 'binary&news'].entries()) {
+    const before = front.bytes
+    front.setReading(false)
+    await host.request(probe, { path: `/?do=tell&bytes=1000000&${kind}` })
+    front.setReading(true)
+    const large = () => front.all('message').filter(({ data }) => data.length === 1_000_000)
+    await until('all have it', () => large().length === (i + 1) * 60)
+    t.ok(front.bytes - before < 1_100_000, kind)
+  }
+  const { bytes } = await host.move(probe, await FakeTarget.taking(t).start('n2'))
+  t.ok(bytes < 3_300_000)
+})
 
 t.test('a link that breaks the protocol is cut, and the host lives on', async (t) => {
   const host = await SpoiledHost.start(t)

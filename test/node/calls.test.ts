@@ -3,14 +3,12 @@ import { once } from 'node:events'
 import { connect, createServer } from 'node:net'
 import { pino } from 'pino'
 import t, { type Test } from 'tap'
-import { type MemberCredentials, Tokens, tokenSet } from '../../src/base/keys.ts'
+import { credentialsFor, type MemberCredentials, Tokens } from '../../src/base/keys.ts'
 import type { KnownMember } from '../../src/gossip/types.ts'
 import { Peers } from '../../src/wire/peers.ts'
 import { serveRpc } from '../helpers/member-ports.ts'
 import { listen } from '../helpers/servers.ts'
 import { until } from '../helpers/until.ts'
-
-const TERMS = { encrypts: true, requiresTls: false }
 
 /** A node and another that calls it through a wire, whose connections are counted. */
 async function start(t: Test, set: MemberCredentials) {
@@ -48,7 +46,7 @@ async function start(t: Test, set: MemberCredentials) {
 }
 
 t.test('calls share an encrypted connection, which is open before the first', async (t) => {
-  const { peers, count } = await start(t, tokenSet(['a key'], TERMS))
+  const { peers, count } = await start(t, credentialsFor({ keys: ['a key'] }))
   await until('connected', () => count() === 1)
   const calls = Array.from({ length: 40 }, () => peers.call('n2', 'status', {}))
   const opened = Array.from({ length: 40 }, (_, i) =>
@@ -62,7 +60,7 @@ t.test('calls share an encrypted connection, which is open before the first', as
 })
 
 t.test('plain ones have connections of their own', async (t) => {
-  const { peers, count } = await start(t, tokenSet(['a key'], { ...TERMS, encrypts: false }))
+  const { peers, count } = await start(t, credentialsFor({ keys: [] }))
   t.match(await peers.call('n2', 'status', {}), { id: 'n2' })
   t.equal(count(), 1)
 })

@@ -93,16 +93,16 @@ t.test('a node that alone loses the store gives up, and does not end a later pau
   t.strictSame(nodes.lost, ['n3'])
 })
 
-t.test('does not believe what a node of 0.6.0 has heard from others', async (t) => {
+t.test('does not believe a node without a lease', async (t) => {
   const nodes = new Nodes(t)
   await nodes.run(2 * LEASE_MS)
-  nodes.reports.set('n3', { incarnation: 0, isStoreUp: true })
+  nodes.reports.set('n3', { incarnation: 0, isStoreUp: true, storeAgeMs: 0, wasStoreSlow: false })
   nodes.delayMs = () => undefined
   await nodes.run(10 * LEASE_MS)
   t.strictSame(nodes.lost, [])
-  nodes.reports.set('n3', { incarnation: 2, isStoreUp: true })
+  nodes.reports.set('n3', { incarnation: 2, isStoreUp: true, storeAgeMs: 0, wasStoreSlow: false })
   await nodes.run(LEASE_MS)
-  t.strictSame(nodes.lost.toSorted(), ['n1', 'n2'], 'it believes what that node has seen itself')
+  t.strictSame(nodes.lost.toSorted(), ['n1', 'n2'], 'it believes that node when it has one')
 })
 
 t.test('does not believe a node with a longer lease that has not met the outage', async (t) => {

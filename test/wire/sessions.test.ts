@@ -22,7 +22,6 @@ function exchange(batch: FrameBatch, decoder: FrameDecoder, frames: readonly Fra
 
 t.test('data with several receivers is sent once, and all messages stay in order', async (t) => {
   const [batch, decoder] = [new FrameBatch(() => undefined), new FrameDecoder()]
-  batch.acceptsDataFrames = true
   const frames = Array.from({ length: 100 }, (_, i) => `s${i}`).flatMap((sid) => [
     message(sid, 1, LONG),
     message(sid, 2, 'short'),
@@ -45,7 +44,6 @@ t.test('data with several receivers is sent once, and all messages stay in order
 
 t.test('a short message to many clients is sent once, with its receivers', async (t) => {
   const [batch, decoder] = [new FrameBatch(() => undefined), new FrameDecoder()]
-  batch.acceptsDataFrames = true
   const short = Buffer.alloc(500, 7)
   const said: Frame = { type: 'accept', sid: 's5', protocol: '' }
   const frames = Array.from({ length: 20_000 }, (_, i) => `s${i % 10_000}`).flatMap((sid, i) => {
@@ -68,24 +66,7 @@ t.test('a frame whose lists do not fit each other is refused', async (t) => {
 
 t.test('a long message arrives in parts', async (t) => {
   const [batch, decoder] = [new FrameBatch(() => undefined), new FrameDecoder(300_000)]
-  batch.acceptsDataFrames = true
   const text = `${'x'.repeat(262_143)}ö${'y'.repeat(9_000_000)}`
   const frames = [message('a', 1, text), message('a', 2, bytes), message('a', 3, '')]
   t.same(exchange(batch, decoder, frames).read, frames)
-})
-
-t.test('sends whole messages to members of version 0.2.0, up to their limit', async (t) => {
-  const tooLarge: string[] = []
-  const batch = new FrameBatch(
-    () => undefined,
-    (sid) => tooLarge.push(sid),
-  )
-  const frames = [message('a', 1, LONG), message('b', 1, LONG), message('c', 1, bytes)]
-  const { size, read } = exchange(batch, new FrameDecoder(), frames)
-  t.same(read, frames)
-  t.ok(size > 2 * Buffer.byteLength(LONG) + bytes.length)
-  const large = message('c', 2, Buffer.alloc(5_000_000))
-  const refused = exchange(batch, new FrameDecoder(), [message('a', 2, 'a'), large])
-  t.match(refused.read, [message('a', 2, 'a'), { type: 'close', sid: 'c', code: 1009 }])
-  t.same(tooLarge, ['c'])
 })

@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import t from 'tap'
-import { isMarked, pack, unpack } from '../../src/worker/client-values.ts'
+import { pack, unpack } from '../../src/worker/client-values.ts'
 
 t.test('values arrive as they were', async (t) => {
   const bytes = new Uint8Array([1, 2, 255])
@@ -30,7 +30,6 @@ t.test('values arrive as they were', async (t) => {
 t.test('writes plain JSON for values that JSON keeps', async (t) => {
   const value = { a: [1, 'b', null, { c: true }], url: new URL('http://a/'), left: undefined }
   t.equal(pack(value), JSON.stringify(value))
-  t.notOk(isMarked(pack(value)))
 })
 
 t.test('errors arrive with their data, and without their stack', async (t) => {

@@ -27,7 +27,7 @@ t.test('keeps all values that structured clone keeps', async (t) => {
   for (const [name, value] of Object.entries(values)) {
     const bytes = encodeValue(value)
     t.ok(isDeepStrictEqual(decodeValue(bytes), structuredClone(value)), name)
-    t.equal(typeof old.unpack(bytes), 'object', 'members of 0.2.0 can read it')
+    t.equal(typeof old.unpack(bytes), 'object', 'it can be read without the clone')
   }
   t.same(old.unpack(encodeValue(match)), ['ann 5', 'ann', '5'])
   const packed = Buffer.from(encodeValue(values.holes))
@@ -145,6 +145,6 @@ t.test('every kind of value can have a place in the order', async (t) => {
     t.equal(rankOf(section), 7)
     t.equal(rankOf(encodeSection('a', value)), 0)
     t.same(decodeSection(section), value)
-    t.same(old.unpack(section), old.unpack(encodeValue(value)), 'in 0.2.0')
+    t.same(old.unpack(section), old.unpack(encodeValue(value)), 'without the clone')
   }
 })

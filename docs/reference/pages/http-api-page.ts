@@ -35,7 +35,6 @@ const SHAPES = [
   'LogLine',
   'PrintedLine',
   'Decision',
-  'Caution',
   'CandidateCost',
   'RecoverReport',
   'MoveReport',

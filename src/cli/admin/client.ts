@@ -331,6 +331,7 @@ function parseJson(text: string): unknown {
 }
 
 const REASONS: Readonly<Record<string, string>> = {
+  ERR_SSL_WRONG_VERSION_NUMBER: 'it speaks no TLS; give the admin port itself, not an HTTP proxy',
   [UNKNOWN_KEY]: 'it has another cluster key',
   ECONNREFUSED: 'nothing listens there',
   ENOTFOUND: 'the host name was not found',

@@ -20,14 +20,14 @@ export function delayText(status: NodeStatusInfo | undefined): string | undefine
 
 /** Call it before a change. The returned function names what was cut or aborted since, and the responses that still run. */
 export async function watchResponses(client: AdminCalls): Promise<() => Promise<void>> {
-  // Members of 0.7.0 do not count.
+  // The change itself reports a member that does not answer.
   const ask = (): Promise<readonly ResponsesInfo[]> => client.call('responses').catch(() => [])
   const before = new Map((await ask()).map((info) => [info.node, info]))
   return async () => {
     let isFinishing = false
     for (const { node, cut: total, aborted, finishing, finishTimeoutMs, leftMs } of await ask()) {
       const earlier = before.get(node)
-      if (aborted && earlier?.aborted) remarkOnAborted(node, aborted, earlier.aborted)
+      if (earlier) remarkOnAborted(node, aborted, earlier.aborted)
       const cut = total - (earlier?.cut ?? total)
       if (cut > 0) remark(`warning: ${cutText(node, cut)}`)
       if (finishing === 0) continue

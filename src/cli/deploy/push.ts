@@ -95,7 +95,7 @@ async function change(
   })
   const clients = new Map<string, AdminClient>()
   const clientAt = (admin: string): AdminClient => {
-    const terms = { keys: access.keys, encryption: 'required' } as const
+    const terms = { keys: access.keys }
     if (!clients.has(admin))
       clients.set(admin, new AdminClient(admin, async () => terms, undefined, CONNECT_TIMEOUT_MS))
     return clients.get(admin)!
@@ -103,7 +103,7 @@ async function change(
   const { remarkOnResponses, ...tools } = deployTools(clientAt, signal, say)
   try {
     const ask = (question: string): Promise<boolean> => confirm(harmless(question), options.yes)
-    const keys = async () => ({ keys: access.keys, encryption: 'required' }) as const
+    const keys = async () => ({ keys: access.keys })
     const output = await withDeadline(options, { isAddressed: () => true, keys }, () =>
       run(access, {
         remark: say,

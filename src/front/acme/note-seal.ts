@@ -8,8 +8,8 @@ const PURPOSE = 'aries front note'
 const SEALED = /^sealed ([0-9a-f]+) /
 
 /**
- * Encrypts notes that contain private keys with the cluster key. Fronts of release 0.2.0 cannot read them, so this
- * requires `encryption: required`, which excludes such fronts.
+ * With `encryption: required`, encrypts notes that contain private keys with the cluster key. Stored data may be plain,
+ * or sealed with another spelling of the key.
  */
 export class NoteSeal {
   terms: SealConfig

@@ -92,7 +92,7 @@ export async function moveAddress(
     const ageMs = init.canWait ? moveTimeoutMs : drainTimeoutMs + moveTimeoutMs
     const older = { ...scope, ageMs, withDownloads: init.canWait === true }
     if (init.isOptional && (await all('hasOlderResponse', older)).includes(true)) return undefined
-    const room = (await offer(drainTimeoutMs)) ?? { queueBytesMax: Number.POSITIVE_INFINITY }
+    const room = await offer(drainTimeoutMs)
     const queueBytesMax = canMove ? room.queueBytesMax : undefined
     const startMs = performance.now()
     const waited = await all('awaitResponses', {

@@ -189,7 +189,7 @@ export class Adverts {
     }
     if (!opened.current) return undefined
     const packed = unpack(opened.payload) as PackedAdvert
-    const [pauseMs, rows, serial = 0, forcedOut = [], isDraining = false, starved = []] = packed
+    const [pauseMs, rows, serial, forcedOut, isDraining, starved] = packed
     if (serial >= (this.#serials.get(id) ?? 0)) {
       this.#serials.set(id, serial)
       this.#deps.onAdvert(id, {
@@ -215,10 +215,10 @@ export class Adverts {
 type PackedAdvert = [
   pauseMs: number,
   rows: PackedRow[],
-  serial?: number,
-  forcedOut?: readonly string[],
-  isDraining?: boolean,
-  starved?: readonly string[],
+  serial: number,
+  forcedOut: readonly string[],
+  isDraining: boolean,
+  starved: readonly string[],
 ]
 
 /** Arrays, so that the largest map fits into a datagram. Later releases may append to them. */
@@ -229,7 +229,7 @@ type PackedRow = [
   boolean,
   boolean,
   [number, boolean, boolean] | null,
-  boolean?,
+  boolean,
 ]
 
 function packedRow({
@@ -246,7 +246,7 @@ function packedRow({
 }
 
 function rowOf(packed: PackedRow): AdvertRow {
-  const [address, fitness, term, seesHolder, hasYielded, own, isOnLink = false] = packed
+  const [address, fitness, term, seesHolder, hasYielded, own, isOnLink] = packed
   const claim = own ? { term: own[0], isHandedOver: own[1], hasClients: own[2] } : undefined
   return { address, fitness, term, seesHolder, hasYielded, claim, isOnLink }
 }

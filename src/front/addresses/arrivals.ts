@@ -53,8 +53,7 @@ export class Arrivals {
       return offer?.link === link ? offer : undefined
     }
     return {
-      /** Fronts of 0.4.0 return nothing. */
-      offer: ({ address, waitMs }: At & { waitMs: number }): Room | undefined => {
+      offer: ({ address, waitMs }: At & { waitMs: number }): Room => {
         this.discard(address)
         const why = this.#deps.refusal(address)
         if (why !== undefined) throw new AriesError('ARIES_E_MOVE_REFUSED', why)

@@ -21,8 +21,8 @@ const PING_MS = 1_000
 const PINGS_MISSED_MAX = 5
 
 interface Ping {
-  /** Fronts before 0.9.0 return nothing. */
-  ping(): { canPassOn: true } | undefined
+  /** A running front of 0.9.0 expects `canPassOn`, and otherwise passes no connections on to this one. */
+  ping(): { canPassOn: true }
 }
 
 export class FrontLink<Methods> {
@@ -44,22 +44,13 @@ export class FrontLink<Methods> {
     this.port.serve<Ping>({ ping: () => ({ canPassOn: true }) })
   }
 
-  /** Ask before the first call of `PassageMethods`, because a front answers no call that it does not know. */
-  async canPassOn(): Promise<boolean> {
-    return (await this.#ping())?.canPassOn === true
-  }
-
-  #ping() {
-    return (this.port as Port<unknown> as Port<Ping>).call('ping')
-  }
-
   /** Closes the link when the other side falls silent, so that no call waits for ever. */
   watch(why: string): void {
     if (this.#isWatched) return
     this.#isWatched = true
     const ping = (): void => {
       if (this.#missedPings++ >= PINGS_MISSED_MAX) this.close(why)
-      else this.#ping().catch(() => {})
+      else (this.port as Port<unknown> as Port<Ping>).call('ping').catch(() => {})
     }
     const timer = setInterval(ping, PING_MS).unref()
     this.onClose(() => clearInterval(timer))

@@ -11,7 +11,7 @@
 import type { AddressTimes } from './times.ts'
 
 export const UNABLE = 0
-/** It has lost the way to its upstreams or nodes. A fraction, because fronts of 0.4.0 compare these numbers, too. */
+/** It has lost the way to its upstreams or nodes. A fraction, because a running front of 0.9.0 speaks these numbers. */
 export const CUT_OFF = 0.5
 /** It can hold the address, but a fit front would serve clients better. */
 export const IMPAIRED = 1
@@ -42,13 +42,13 @@ export interface AdvertRow {
 
 export interface Advert {
   readonly rows: readonly AdvertRow[]
-  /** The sender may be silent for this long. Fronts of 0.4.0 say so only while their process is being replaced. */
+  /** The sender may be silent for this long. */
   readonly pauseMs?: number
   /** The fronts that an operator has drained by force through the sender, and that have not confirmed it. */
   readonly forcedOut?: readonly string[]
   /** The fronts that the sender treats as dead, because they get too little CPU time. */
   readonly starved?: readonly string[]
-  /** The sender is drained. Absent before 0.7.0. */
+  /** The sender is drained. */
   readonly isDraining?: boolean
 }
 

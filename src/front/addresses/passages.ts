@@ -72,7 +72,6 @@ export class Passages {
       throw new Error(`at ${front}, ${thrown.message}`)
     }
     try {
-      if (!(await link.canPassOn())) throw new Error(`${peer} runs a release before 0.9.0`)
       const { open, connections } = await this.#join(address, peer, link).catch(at(self))
       const { passage } = open
       const place = await link.port

@@ -62,8 +62,7 @@ const POLL_MS = 20
 /** The pause after a failback that slow responses have prevented. It doubles, because a try can delay new clients. */
 const PUT_OFF_MS = { first: 5_000, max: 300_000 }
 const STAYS = 'the virtual IP stays on this front, because a move would cut off slow responses'
-const NOT_TAKEN =
-  'no other front has taken the virtual IP; fronts of a release before 0.7.0 cannot take over by force'
+const NOT_TAKEN = 'no other front has taken the virtual IP; `aries status` says why'
 const NO_VIEW: HolderView = { addresses: [], peers: [], forcedOut: [] }
 
 export interface AddressesDeps {

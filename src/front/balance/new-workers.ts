@@ -39,7 +39,6 @@ export function mayGuess(head: Pick<RequestHead, 'header'>): boolean {
 /** Undefined: the node has no host that may be guessed for this hash. */
 function hostPortOf({ hostPorts, hasSiblings }: NodeView, hash: number): number | undefined {
   const count = hostCount(hostPorts)
-  // Hosts of 0.2.0 would send the request on to the owner, and the front might send it there again.
   if (count === 0) return undefined
   // The low bits of the hash have chosen the node.
   const port = hostPorts[hasSiblings ? (hash >>> 16) % count : 0]!

@@ -1,4 +1,7 @@
-/** A replaced process has no admin port, so the process that serves shows its cut responses in the metrics. */
+/**
+ * A replaced process has no admin port, so the process that serves shows its cut responses in the metrics. They are not
+ * in the report of `work-reports.ts`, because a running process of 0.9.0 sends and expects this one.
+ */
 import { setTimeout as sleep } from 'node:timers/promises'
 
 /** As often as the shards report. */

@@ -12,26 +12,27 @@ import type { ListeningSocket } from '../listeners/inherited.ts'
 import type { LearnedGates } from '../overload/front-gates.ts'
 import type { Names } from '../upstreams/addresses.ts'
 
+/** After a crash, the keeper has none of the optional fields but `certificates`. */
 export interface Inheritance {
   readonly sockets: readonly ListeningSocket[]
   readonly members: readonly KnownMember[]
-  /** Addresses of the names of upstreams. Release 0.1.0 does not send them. */
+  /** Addresses of the names of upstreams. */
   readonly names?: Names
   /** Ids of unhealthy upstream servers (see `serverId`). */
   readonly unhealthy: readonly string[]
-  /** Ids of the servers that have had their first check. Absent before 0.7.0: all count as checked. */
-  readonly checked?: readonly string[] | undefined
+  /** Ids of the servers that have had their first check. */
+  readonly checked: readonly string[]
   /** Draining upstreams, and how long their bound clients may stay. */
   readonly draining: readonly { readonly url: string; readonly boundMs: number }[]
-  /** The certificates in use: their files may be invalid by now. Older fronts do not send them. */
+  /** The certificates in use: their files may be invalid by now. */
   readonly certificates?: readonly HeldCertificate[]
-  /** Certificates by ACME, in case the store cannot be read. Older fronts do not send them. */
+  /** Certificates by ACME, in case the store cannot be read. */
   readonly acme?: AcmeTexts | undefined
-  /** What the latency targets have learned. Absent before 0.6.0. */
+  /** What the latency targets have learned. */
   readonly gates?: LearnedGates
-  /** Pids of the replaced processes, oldest first, with that of the sender. Absent before 0.8.0. */
+  /** Pids of the replaced processes, oldest first, with that of the sender. */
   readonly replaced?: readonly number[]
-  /** What those processes still do. Absent up to 0.8.0. */
+  /** What those processes still do. */
   readonly reports?: readonly ReplacedReport[]
 }
 
@@ -41,8 +42,8 @@ export interface InheritedAddresses {
   readonly isDraining: boolean
   /** See `NodeStatusInfo.isDrainedForRestart`. */
   readonly isForRestart?: boolean
-  /** The keys of the connections that stay with replaced processes. Absent before 0.5.0. */
-  readonly clients?: readonly string[]
+  /** The keys of the connections that stay with replaced processes. */
+  readonly clients: readonly string[]
 }
 
 export type FromPredecessor =

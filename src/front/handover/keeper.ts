@@ -2,7 +2,6 @@
  * The keeper of `aries front --supervise`: the parent of all processes of the front. It holds the listening sockets, so
  * clients wait in their queues while it replaces a process that has died or hangs. Keep its imports few.
  */
-import { spawn } from 'node:child_process'
 import { Backoff } from '../../base/backoff.ts'
 import { standardOutput } from '../../base/log-output.ts'
 import { installedCommand, startableCommand } from '../../base/own-command.ts'
@@ -31,7 +30,7 @@ interface HeldSocket extends ListeningSocket {
 interface Child {
   readonly process: FrontProcess<FromKeeper>
   /** With their descriptors in the child. */
-  readonly inherited: () => readonly ListeningSocket[]
+  readonly inherited: readonly ListeningSocket[]
   readonly arriving: HeldSocket[]
   /** Undefined until its first beat. */
   servingSinceMs?: number
@@ -83,40 +82,28 @@ export class Keeper {
 
   /** Undefined if the system has no room for a process. */
   #spawn(isSuccessor: boolean): Child | undefined {
-    const { file, args } = (isSuccessor ? installedCommand : startableCommand)(this.#args)
+    const command = (isSuccessor ? installedCommand : startableCommand)(this.#args)
     const role = {
       [SUPERVISOR_ENV]: String(process.pid),
       ...(isSuccessor && { [SUCCESSOR_ENV]: '1' }),
     }
     const silence = new Silence()
-    let inherited: readonly ListeningSocket[] = []
+    const held = this.#sockets.map(({ listener, port, fd }) => ({ listener, port, fd }))
+    const { stdio, sockets } = successorStreams(held, 'pipe')
     const onError = ({ message }: Error): void =>
       logError('could not start a process for the front', { why: message })
     let spawned: Child['process']
     try {
-      spawned = new FrontProcess(({ serialization, env }) => {
-        const held = this.#sockets.map(({ listener, port, fd }) => ({ listener, port, fd }))
-        const { stdio, sockets } = successorStreams(held, 'pipe')
-        inherited = sockets
-        const started = spawn(file, args, {
-          stdio,
-          serialization,
-          env: { ...process.env, ...env, ...role },
-        })
-        // Without free descriptors, the process has no streams.
-        started.stdio?.[KEEPER_FD]
-          ?.on('error', () => {})
-          .on('data', (shards: Buffer) => {
-            for (const shard of shards) silence.onPulse(shard)
-          })
-        return started
-      }).on('error', onError)
+      spawned = new FrontProcess(command, stdio, { ...process.env, ...role }).on('error', onError)
     } catch (thrown) {
       onError(thrown as Error)
       return undefined
     }
     if (spawned.pid === undefined) return undefined
-    const child: Child = { process: spawned, inherited: () => inherited, arriving: [], silence }
+    spawned.child.stdio[KEEPER_FD]!.on('error', () => {}).on('data', (shards: Buffer) => {
+      for (const shard of shards) silence.onPulse(shard)
+    })
+    const child: Child = { process: spawned, inherited: sockets, arriving: [], silence }
     this.#children.add(child)
     spawned.on('message', (message: ToKeeper, handle?: SocketHandle) =>
       this.#onMessage(child, message, handle),
@@ -150,7 +137,7 @@ export class Keeper {
     } else if (type === 'recover') {
       // The last configuration may need a file that is gone, so every other attempt reads the present one.
       const state = this.#failedStarts % 2 === 0 ? this.#state : undefined
-      send(child, { type: 'recovery', state, sockets: child.inherited(), draining: this.#draining })
+      send(child, { type: 'recovery', state, sockets: child.inherited, draining: this.#draining })
     } else if (type === 'socket' && handle)
       child.arriving.push({ ...message.socket, fd: handle.fd, handle })
     else if (type === 'sockets') this.#hold(child.arriving.splice(0))
@@ -231,7 +218,7 @@ function relay(successor: Child, message: FromPredecessor): void {
   else
     send(successor, {
       ...message,
-      inheritance: { ...message.inheritance, sockets: successor.inherited() },
+      inheritance: { ...message.inheritance, sockets: successor.inherited },
     })
 }
 

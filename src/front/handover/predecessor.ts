@@ -1,4 +1,4 @@
-import { type ChildProcess, spawn } from 'node:child_process'
+import type { ChildProcess } from 'node:child_process'
 import { type EventEmitter, once } from 'node:events'
 import { closeSync, openSync } from 'node:fs'
 import { AriesError, fromBody } from '../../base/errors.ts'
@@ -141,18 +141,12 @@ export class Predecessor {
   ): Pick<Inheritance, 'sockets'> & { process: FrontProcess<FromPredecessor> } {
     const { hasKeeper, command } = this.#init
     const { stdio, sockets } = successorStreams(inheritance.sockets, hasKeeper ? KEEPER_FD : 'pipe')
-    const { file, args } = command ? { ...command, file: process.execPath } : installedCommand()
-    const started = new FrontProcess(({ serialization, env }) => {
-      const output = command && openSync(command.logFile, 'a')
-      if (output !== undefined) stdio.splice(0, 3, 'ignore', output, output)
-      const child = spawn(file, args, {
-        stdio,
-        serialization,
-        env: { ...(command?.env ?? process.env), ...env, [SUCCESSOR_ENV]: '1' },
-      })
-      if (output !== undefined) closeSync(output)
-      return child
-    })
+    const program = command ? { ...command, file: process.execPath } : installedCommand()
+    const output = command && openSync(command.logFile, 'a')
+    if (output !== undefined) stdio.splice(0, 3, 'ignore', output, output)
+    const env = { ...(command?.env ?? process.env), [SUCCESSOR_ENV]: '1' }
+    const started = new FrontProcess<FromPredecessor>(program, stdio, env)
+    if (output !== undefined) closeSync(output)
     return { process: started, sockets }
   }
 

@@ -1,17 +1,13 @@
 /** Each shard tells the keeper that it serves, because the main thread may be too busy to say so. */
 import { writeSync } from 'node:fs'
-import { HAS_JSON_PARENT } from './channel.ts'
 import { KEEPER_FD } from './handover.ts'
 import { SUPERVISOR_ENV } from './supervision.ts'
 
 const PULSE_MS = 1_000
 
-/** The keeper of 0.6.0 has no pipe for pulses. */
-export const HAS_PULSE_PIPE = HAS_JSON_PARENT && SUPERVISOR_ENV in process.env
-
 /** A pulse is one byte: the number of the shard. */
 export function startPulses(shard: number): void {
-  if (!HAS_PULSE_PIPE) return
+  if (!(SUPERVISOR_ENV in process.env)) return
   const pulse = (): void => {
     try {
       writeSync(KEEPER_FD, Uint8Array.of(shard))

@@ -5,7 +5,7 @@ const SILENT_MS_MAX = 10_000
 
 export class Silence {
   #sinceBeatMs = 0
-  /** By shard. Empty for a front of 0.6.0, whose shards send no pulses. */
+  /** By shard. */
   readonly #sincePulseMs = new Map<number, number>()
 
   /** The main thread has reported that it and the shards work. */

@@ -8,7 +8,6 @@ import type { Config } from '../../config/schema.ts'
 import type { ListeningSocket } from '../listeners/inherited.ts'
 import { tellParent, unpack } from './channel.ts'
 import { type FromPredecessor, type Inheritance, KEEPER_FD } from './handover.ts'
-import { HAS_PULSE_PIPE } from './pulse.ts'
 import {
   BEAT_MS,
   BUSY_MS_MAX,
@@ -20,7 +19,7 @@ import {
 export const IS_SUPERVISED = SUPERVISOR_ENV in process.env && process.send !== undefined
 /** More would make the keeper large. The others are read from their files after a crash. */
 const CERTIFICATES_MAX = 100
-/** Stands for the front itself among the draining upstreams, because the keeper of 0.6.0 keeps only that list. */
+/** Stands for the front itself among the draining upstreams, because a running keeper of 0.7.0 to 0.9.0 keeps only that list. */
 const FRONT_DRAIN = { url: 'front', boundMs: 0 }
 /** A keeper that is stopped or starved holds up a reload for no longer than this. */
 const KEEPER_TIMEOUT_MS = 5_000
@@ -84,7 +83,7 @@ export class Heartbeat {
   constructor(deps: HeartbeatDeps) {
     this.#deps = deps
     // A socket makes the descriptor non-blocking, so no shard waits for a keeper that does not read its pulses.
-    if (HAS_PULSE_PIPE) new Socket({ fd: KEEPER_FD, readable: false, writable: false }).unref()
+    new Socket({ fd: KEEPER_FD, readable: false, writable: false }).unref()
   }
 
   /** Call it whenever a configuration has taken effect. The first call starts the beats. */
@@ -187,7 +186,7 @@ export class SupervisedSuccessor extends EventEmitter {
   }
 }
 
-/** Resolves when the keeper has handled all earlier messages. `recover` is the question that keepers of all releases answer. */
+/** Resolves when the keeper has handled all earlier messages. A running keeper of 0.7.0 to 0.9.0 answers no other question than `recover`. */
 async function untilKeeperHasRead(): Promise<void> {
   const signal = AbortSignal.timeout(KEEPER_TIMEOUT_MS)
   void send({ type: 'recover' })

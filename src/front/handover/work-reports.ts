@@ -32,7 +32,7 @@ export async function reportWork(deps: WorkReportsDeps, retired: Promise<void>):
     sending ??= deps
       .send(takeReport(false))
       .then(deps.obey)
-      // The admin port is closed during a further restart, and a process of 0.8.0 takes no reports.
+      // The admin port is closed during a further restart.
       .catch(() => {})
       .finally(() => {
         sending = undefined

@@ -99,7 +99,7 @@ class UpstreamState {
   }
 
   /** `outMs`: remaining time of its ejection as an outlier; 0: it is not ejected. */
-  info(url: string, nowMs: number, outMs: number): UpstreamInfo {
+  info(url: string, nowMs: number, outMs: number): Omit<UpstreamInfo, 'backends'> {
     const { boundUntilMs, requests, failed } = this
     const servers = [...this.servers.values()]
     const leftMs = boundUntilMs === undefined ? outMs : Math.max(0, boundUntilMs - nowMs)
@@ -223,11 +223,6 @@ export class UpstreamStates {
   /** The servers that the names of upstreams resolve to. */
   get names(): Names {
     return this.#names.found
-  }
-
-  /** The names that have servers. A front of release 0.2.0 cannot take over others. */
-  get foundNames(): Names {
-    return new Map([...this.names].filter(([, servers]) => servers.length > 0))
   }
 
   setCopies(copies: KnownCopies): void {
@@ -362,8 +357,8 @@ export class UpstreamStates {
     )
   }
 
-  /** Ids of the servers that wait for no first check. Undefined: all, because the previous process has checked them. */
-  checked(): readonly string[] | undefined {
+  /** Ids of the servers that wait for no first check. */
+  checked(): readonly string[] {
     if (this.#inherited) return this.#inherited.checked
     return [...this.#servers].flatMap(([id, { isUnchecked }]) => (isUnchecked ? [] : id))
   }
@@ -480,8 +475,7 @@ export class UpstreamStates {
     const healthy = this.#inherited?.unhealthy.includes(id) !== true
     const why = healthy ? '' : 'unhealthy before the front restarted'
     const counts = { requests: 0, lastRequests: 0, inFlight: new Map() }
-    const wasChecked =
-      this.#inherited !== undefined && (this.#inherited.checked?.includes(id) ?? true)
+    const wasChecked = this.#inherited?.checked.includes(id)
     return {
       address,
       addedMs: this.#nowMs,

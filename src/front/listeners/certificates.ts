@@ -23,8 +23,8 @@ import type { ClientAuth } from './client-auth.ts'
 
 /** The part of a certificate that the shards need. */
 export interface Served extends Pick<Certificate, 'cert' | 'key' | 'names'> {
-  /** Unique in this process. A main thread of release 0.5.0 sends none. */
-  readonly id?: number
+  /** Unique in this process. */
+  readonly id: number
 }
 
 export interface TlsTerms {

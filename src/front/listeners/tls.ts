@@ -348,7 +348,7 @@ const HELLO_LIMITS = {
 }
 
 function idOf(served: readonly Served[]): string {
-  return served.map(({ id, cert }) => id ?? cert).join()
+  return served.map(({ id }) => id).join()
 }
 
 type Hello =

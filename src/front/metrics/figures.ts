@@ -32,7 +32,7 @@ interface Total extends Column {
 }
 
 const TOTALS: readonly Total[] = [
-  // `cut-reports.ts` reports the cuts, because the processes of 0.8.0 know only that report.
+  // `cut-reports.ts` reports the cuts, because a running process of 0.9.0 sends and expects them there.
   ...FIELDS.filter(({ field }) => field !== 'responsesCut').map(
     ({ field, isGauge }): Total => ({ name: field, isGauge, place: (stats) => [stats, field] }),
   ),

@@ -76,8 +76,7 @@ export interface KindOfRequest {
   readonly key?: string | undefined
 }
 
-/** Fronts before 0.7.0 hand over no demand. */
-export type LearnedKind = Omit<Kind, 'addBase' | 'demand'> & { readonly demand?: LearnedDemand }
+export type LearnedKind = Omit<Kind, 'addBase' | 'demand'> & { readonly demand: LearnedDemand }
 
 export class RequestKinds {
   /** Kinds that have had enough responses are kept apart, so that a flood of new paths does not push them out. */

@@ -47,7 +47,7 @@ interface PlannerDeps extends CompilerDeps {
   readonly webSockets: WebSocketClients
   readonly meters: Meters
   readonly shedder: Shedder
-  readonly gates: ShardGates | undefined
+  readonly gates: ShardGates
 }
 
 /** Methods that pools, hosts and http-proxy can parse. Node's parser rejects all others. */

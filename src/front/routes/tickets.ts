@@ -16,13 +16,13 @@ export type Tickets = (head: RequestHead, key?: string, node?: string) => Ticket
 
 /** Returns undefined for a route without a target. `queue`: see `knownSlotsOf`. */
 export function ticketsOf(
-  gates: ShardGates | undefined,
+  gates: ShardGates,
   route: ForwardingRoute,
   { terms, priority, meter }: RouteSteps,
   queue?: string,
 ): Tickets | undefined {
   const targetMs = terms.latencyTargetMs
-  if (targetMs === undefined || gates === undefined) return undefined
+  if (targetMs === undefined) return undefined
   const clientOf = compileClient(route)
   const { name, kind } = route
   const gated: GatedRoute = {

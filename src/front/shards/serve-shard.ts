@@ -27,8 +27,8 @@ export async function serveShard(
   const log = deps.log.child({ shard: setup.shard })
   const mainThread = new Port<ServedToShard>(port)
   if (!isMainThread) reportLimitsTo((counted) => mainThread.tell('limit', counted))
-  shareMemoryAmong(setup.shardCount ?? 1)
-  if (!isMainThread) shareFileCallsAmong(setup.shardCount ?? 1)
+  shareMemoryAmong(setup.shardCount)
+  if (!isMainThread) shareFileCallsAmong(setup.shardCount)
   try {
     const transport = await openTransport(setup.config.front.sockets, setup.resources)
     const shard = new Shard({ log, mainThread, transport }, setup)

@@ -47,14 +47,12 @@ export interface ShardConfig {
 }
 
 export interface ShardSetup extends Pick<Inheritance, 'unhealthy' | 'draining'> {
-  readonly shardCount?: number
-  /** Absent: the main thread is of a release without gates, so latency targets do not apply. */
-  readonly hasGates?: boolean
+  readonly shardCount: number
   readonly front: string
   /** The servers that their checks have found down. */
-  readonly down?: readonly string[]
-  /** The servers that wait for no first check. Undefined: all. */
-  readonly checked?: readonly string[] | undefined
+  readonly down: readonly string[]
+  /** The servers that wait for no first check. */
+  readonly checked: readonly string[]
   readonly shard: number
   /** Wall clock at the start of the thread. Together with front and shard, it identifies a session. */
   readonly boot: number

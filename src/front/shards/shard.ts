@@ -143,7 +143,7 @@ export class Shard {
     )
     this.#balancing.upstreams.setRules(config.outliers, config.health)
     this.#index = setup.shard
-    this.#shardCount = setup.shardCount ?? 1
+    this.#shardCount = setup.shardCount
     this.#sessions = new ClientSessions(
       { log, links, owners: this.#owners, stats, samplerOf: (node) => meters.messageSampler(node) },
       {
@@ -170,7 +170,7 @@ export class Shard {
     this.#balancing.upstreams.set(upstreamsOf(table, config.listeners), config.upstreamTls)
     this.#balancing.upstreams.setChecked(setup.checked)
     for (const url of setup.unhealthy) this.#balancing.upstreams.setHealth(url, 'unhealthy')
-    for (const url of setup.down ?? []) this.#balancing.upstreams.setDown(url, true)
+    for (const url of setup.down) this.#balancing.upstreams.setDown(url, true)
     for (const { url, boundMs } of setup.draining) this.#balancing.upstreams.setDrain(url, boundMs)
     this.#workerBalance = {
       owners: this.#owners,
@@ -191,7 +191,7 @@ export class Shard {
         random,
         rates: new RateTable(setup.rates),
         shedder: this.#shedder,
-        gates: setup.hasGates ? this.#gates : undefined,
+        gates: this.#gates,
       },
       routesOf(config, table, this.#tokens.sent),
     )
@@ -300,11 +300,6 @@ export class Shard {
     silent: ({ node, silence }: { node: string; silence: Silence }) =>
       this.#engine.targetSilent(node, silence),
     down: ({ node, dead }: { node: string; dead: boolean }) => this.#nodeDown(node, dead),
-    tokens: ({ tokens }: Pick<ShardConfig, 'tokens'>) => {
-      this.#tokens.set(tokens)
-      this.#links.renew()
-      this.#prepareLinks(this.#nodes.bySlot)
-    },
     names: ({ names }: Pick<ShardSetup, 'names'>) => {
       this.#balancing.upstreams.setNames(names)
       this.#balancing.cutClients()
@@ -482,7 +477,6 @@ export class Shard {
       this.#config = config
       this.#balancing.setLimits(config.balance)
       this.#tokens.set(config.tokens)
-      this.#links.renew()
       const token = this.#tokens.sent
       this.#workerBalance.token = token
       this.#workerBalance.timeoutMs = config.front.ownerTimeoutMs

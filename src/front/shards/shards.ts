@@ -168,7 +168,10 @@ interface ShardsInit {
   /** Another process serves the inherited sockets during the warm-up. */
   readonly hasPredecessor?: boolean
   /** The current setup for a shard. Called again at each restart. */
-  readonly setup: () => Omit<ShardSetup, 'shard' | 'boot' | 'inherited' | 'resources'>
+  readonly setup: () => Omit<
+    ShardSetup,
+    'shard' | 'shardCount' | 'boot' | 'inherited' | 'resources'
+  >
 }
 
 /** All shards of a front. Starts them, and starts a crashed one again. */
@@ -337,7 +340,6 @@ export class Shards {
       warmUp: config && { entry: WARM_UP_ENTRY, config, isFirst: warmsUp === 'first' },
       shard,
       shardCount: this.#init.count,
-      hasGates: true,
       resources: resources?.buffer,
       boot: this.#deps.world.clock.wallMs(),
       hasPredecessor,

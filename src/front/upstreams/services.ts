@@ -5,8 +5,8 @@ import { isDeepStrictEqual } from 'node:util'
 /** The addresses of a server, as in `Names`, and the data of its record. */
 export interface ServiceServer {
   readonly ips: readonly string[]
-  /** The host name in the record. Release 0.2.0 does not send it. */
-  readonly target?: string
+  /** The host name in the record. */
+  readonly target: string
   readonly port: number
   readonly rank: ServiceRank
 }

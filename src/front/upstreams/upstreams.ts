@@ -475,7 +475,7 @@ export class Upstreams {
   }
 
   /** Returns whether one of them was unchecked. */
-  setChecked(ids: Iterable<string> = this.#servers.keys()): boolean {
+  setChecked(ids: Iterable<string>): boolean {
     const before = this.#chooser.healthEpoch
     for (const id of ids) {
       const upstream = this.#servers.get(id)

@@ -329,7 +329,6 @@ function askedBy(call: OutgoingCall): IncomingRequest {
     headers: key === undefined ? headers : withField(headers, 'idempotency-key', key),
     body,
     calls,
-    takesStreams: true,
     firstClient,
     key,
     holder: key === undefined ? undefined : (holder ?? holderIn(headers, key, true)),

@@ -29,8 +29,8 @@ export interface ChildSetup {
   readonly tokens: MemberCredentials
   readonly calls: CallSettings
   readonly logLevel: string
-  /** Version of Aries that the node runs. Undefined: older than 0.3.0. */
-  readonly version: string | undefined
+  /** Version of Aries that the node runs. */
+  readonly version: string
 }
 
 /** What both hosts and pools serve. */

@@ -9,10 +9,8 @@ import type { ChildSetup } from './child-ipc.ts'
 export function childLog(role: 'host' | 'pool', { node, version, logLevel }: ChildSetup): Logger {
   const log = createLogger({ role, id: node }, logLevel)
   if (version === VERSION) return log
-  // Nodes before 0.3.0 do not send it.
-  const running = version ?? 'an earlier version'
   log.fatal(
-    `Aries ${VERSION} is installed, but the node runs ${running}: run \`aries restart ${node}\``,
+    `Aries ${VERSION} is installed, but the node runs ${version}: run \`aries restart ${node}\``,
   )
   process.exit(1)
 }

@@ -246,7 +246,7 @@ export class MoveTarget {
         throw new Error('the state that arrived in the move differs from the state in the store')
       const state = { epoch, seq, version, sections, migrated }
       const worker = table.add(id, this.#class!, state)
-      if (effect.past) worker.meter.onArrived(effect.past)
+      worker.meter.onArrived(effect.past)
       sessions.add(worker, carried)
       // Without the connection, the end of the source cannot be noticed, and has probably happened.
       if (this.#link.isOpen) this.#onSourceEnded = this.#deps.applications.awaitPredecessor(worker)

@@ -22,8 +22,6 @@ interface SessionLinkHandlers {
   readonly frame: (link: SessionLink, frame: Frame) => void
   readonly closed: (link: SessionLink) => void
   readonly bytes: (bytes: number) => void
-  /** The message is too large for the version of the front, which has received a close frame instead. */
-  readonly tooLarge: (sid: SessionId) => void
 }
 
 /** A connection from a shard of a front, with the frames of all its sessions on this host. */
@@ -44,12 +42,10 @@ export class SessionLink implements Link {
   front: FrontIdentity | undefined
   takesPings = false
 
-  /** `takesData`: see `HEADER.data`. */
-  constructor(socket: Duplex, handlers: SessionLinkHandlers, takesData: boolean) {
+  constructor(socket: Duplex, handlers: SessionLinkHandlers) {
     this.#socket = socket
     this.#handlers = handlers
-    this.#unsent = new FrameBatch(() => this.#flush(), handlers.tooLarge)
-    this.#unsent.acceptsDataFrames = takesData
+    this.#unsent = new FrameBatch(() => this.#flush())
     socket.on('data', (chunk: Buffer) => this.#read(chunk))
     socket.on('error', () => socket.destroy())
     socket.on('end', () => socket.end())

@@ -73,20 +73,15 @@ export class HostSessions {
     return this.#sessions.size + this.#asleep.size + this.#links.size
   }
 
-  /** `takesData`: see `HEADER.data`. */
-  connect(socket: Duplex, takesData: boolean): void {
+  connect(socket: Duplex): void {
     const handlers = {
       frame: (from: SessionLink, frame: Frame) => this.#frame(from, frame),
       closed: (from: SessionLink) => this.#linkClosed(from),
       bytes: (bytes: number) => {
         this.bytes += bytes
       },
-      tooLarge: (sid: SessionId) => {
-        const session = this.#sessions.get(sid)
-        if (session && !session.left) session.worker.sessions.onClosed(session, 1009, 'too large')
-      },
     }
-    this.#links.add(new SessionLink(socket, handlers, takesData))
+    this.#links.add(new SessionLink(socket, handlers))
   }
 
   /** Adds the sessions of a worker that has moved here. Their fronts will attach to them. */
@@ -413,7 +408,7 @@ export class HostSessions {
         throw new Error(
           `protocol error: message ${n} of the session ${sid} arrived out of order, after message ${session.lastReceived}`,
         )
-      // In the meantime the worker was on a host of an older version, which ignores the log.
+      // In the meantime the worker has run code without durable sessions, which ignores the log.
       this.#end(session, 1012, 'messages were lost')
       return
     }

@@ -60,10 +60,7 @@ export class ThreadCaller {
     this.#callsMax = init.calls.perWorkerMax
     for (const node of dead) this.#caller.setDead(node, true)
     mainThread.serve<Omit<CallerMethods, 'begin'>>({
-      tokens: ({ tokens }) => {
-        this.#tokens.set(tokens)
-        this.#links.renew()
-      },
+      tokens: ({ tokens }) => void this.#tokens.set(tokens),
       node: ({ node, dead }) => this.#caller.setDead(node, dead),
     })
   }

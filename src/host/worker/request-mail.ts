@@ -32,8 +32,6 @@ export interface IncomingRequest extends RequestParts {
   readonly body: Uint8Array | undefined
   /** The method of the class to call. Undefined: `fetch`. */
   readonly calls: string | undefined
-  /** Whether the caller can read a result that is a stream. */
-  readonly takesStreams: boolean
   /** `Idempotency-Key` */
   readonly key: string | undefined
   readonly holder: KeyHolder | undefined
@@ -180,13 +178,11 @@ export abstract class RequestMail implements Mail {
   }
 
   #handle(instance: Worker): Response | Promise<Response> {
-    const { calls, body, takesStreams, key } = this.incoming
+    const { calls, body, key } = this.incoming
     if (calls === undefined) {
       this.#request = new ReceivedRequest(this.incoming)
       return instance.fetch(this.#request)
     }
-    // The reply to a call with a key is saved, which a stream cannot be.
-    const readsStreams = takesStreams && key === undefined
     const { log, answerBytesMax } = this.#deps
     const streamFailed = (err: unknown): void => {
       this.onBrokenBody(err)
@@ -196,7 +192,8 @@ export abstract class RequestMail implements Mail {
         'the stream of a worker threw an error after the response had begun',
       )
     }
-    const onStreamFailed = readsStreams ? streamFailed : undefined
+    // The reply to a call with a key is saved, which a stream cannot be.
+    const onStreamFailed = key === undefined ? streamFailed : undefined
     return callMethod(instance, calls, { body, answerBytesMax, onStreamFailed })
   }
 

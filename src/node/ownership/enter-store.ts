@@ -22,10 +22,10 @@ const HEARD_MS = 5_000
 const QUIET_MS = 3_000
 const CONNECT_TIMEOUT_MS = 1_000
 const POLL_MS = 100
-/** Ends the note of a node's network if that node holds the `NodeLock`. A node of 0.8.0 holds none, and replaces the note. */
+/** Ends the note of a node's network if that node holds the `NodeLock`. Stored data of 0.8.0 lacks it. */
 const HOLDS_LOCK = ' with lock'
 
-/** The cluster that owns the store. Undefined: none, or an older version did not record it. */
+/** The cluster that owns the store. Undefined: none, or the stored data is of a release that did not record it. */
 export function clusterOf(notes: ReadonlyMap<string, string>): string | undefined {
   return notes.get(CLUSTER)
 }
@@ -196,7 +196,7 @@ async function isReturning(
   notes: ReadonlyMap<string, string>,
 ): Promise<boolean> {
   const { map, self } = terms
-  // Release 0.7.0 notes no network, but the place of a loopback address names its machine.
+  // Stored data of 0.7.0 has no network, but the place of a loopback address names its machine.
   const network = notes.get(networkNote(self.id))?.replace(HOLDS_LOCK, '')
   const isSameNetwork = network === undefined ? isLoopback(self.host) : network === ownNetwork()
   if (!isDeclared(self, terms, notes) || !isSameNetwork) return false
@@ -259,6 +259,6 @@ export function belongsToAnother(store: Store, cluster: string, owner: string): 
 function usedByUnknown(store: Store, cluster: string, ids: string): AriesError {
   return new AriesError(
     'ARIES_E_STORE_OTHER',
-    `${store.description} is used by ${ids}, which this cluster "${cluster}" cannot reach; they may belong to another cluster, with the same name or an older version of Aries. Give each cluster its own name and store. If they belong to this cluster, check that they have the same key, and that gossip reaches them`,
+    `${store.description} is used by ${ids}, which this cluster "${cluster}" cannot reach; they may belong to another cluster, with the same name. Give each cluster its own name and store. If they belong to this cluster, check that they have the same key, and that gossip reaches them`,
   )
 }

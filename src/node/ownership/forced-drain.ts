@@ -81,7 +81,7 @@ export class ForcedDrain {
         if (record.status === 'left' || membership.member(id)?.state !== 'alive' || isOver)
           return false
       } else if (!record.isRevoked) {
-        const words = `${id} goes on renewing its lease, because a release before 0.7.0 cannot be drained by force; stop its process instead`
+        const words = `${id} goes on renewing its lease, because the store has lost the revocation; try again, or stop its process`
         throw new AriesError('ARIES_E_MOVE_REFUSED', words)
       } else if (isOver) {
         const by = { node: this.#self, incarnation: lease.incarnation }

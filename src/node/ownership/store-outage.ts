@@ -15,10 +15,9 @@ const SILENT_LEASES = 4
 
 /** Whether the report of another node shows that the trouble of this node with the store is its own. */
 function showsStoreUp(
-  { incarnation, isStoreUp = true, storeAgeMs = 0, wasStoreSlow = false }: StoreReport,
+  { incarnation, isStoreUp, storeAgeMs, wasStoreSlow }: StoreReport,
   { leaseMs, silentMs }: Lease,
 ): boolean {
-  // Without an incarnation, a node of 0.6.0 repeats what it once heard from others.
   if (incarnation === 0 || !isStoreUp) return false
   // A node with a longer lease may not have asked the store since the outage began.
   if (storeAgeMs > leaseMs / 2) return false

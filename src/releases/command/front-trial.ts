@@ -12,7 +12,7 @@ const ROUND_MS = 500
 
 type Reading = ReturnType<Steps['traffic']>
 
-const NO_READING: Reading = { routes: {}, targets: {}, recent: [], isStaged: false }
+const NO_READING: Reading = { routes: {}, targets: {}, recent: [], latest: {}, isStaged: false }
 
 interface FrontTrial {
   readonly cluster: Cluster
@@ -60,8 +60,8 @@ export async function tryOnFront(trial: FrontTrial): Promise<void> {
     return
   }
   const front = fronts[chosen]!
-  const { latest, routes, targets } = start[chosen]!
-  const past = { routes: latest ?? routes, targets }
+  const { latest, targets } = start[chosen]!
+  const past = { routes: latest, targets }
   await cluster.each([front], ({ client }) =>
     client.call('stage', push, 90_000).catch(unlessStopped(front)),
   )

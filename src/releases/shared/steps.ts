@@ -146,7 +146,6 @@ export interface Offer {
   readonly missing?: readonly number[]
 }
 
-/** Connections to other machines are always encrypted. */
 export class StepClient {
   readonly #peer: Pick<Peer, 'address'> & { readonly id?: string }
   readonly #tokens: string[]
@@ -160,10 +159,7 @@ export class StepClient {
     this.#peer = peer
     this.#tokens = [...adminTokens(keys)]
     this.#agent = new Agent({
-      connect: adminConnector(
-        () => ({ keys, encryption: 'required' }),
-        CONNECT_TIMEOUT_MS[patience],
-      ),
+      connect: adminConnector(() => ({ keys }), CONNECT_TIMEOUT_MS[patience]),
       allowH2: false,
     })
   }

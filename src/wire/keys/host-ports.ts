@@ -4,14 +4,16 @@
  * part, because fronts take a host that is missing there for ended, and would not wait for a long turn in it.
  */
 import { HOST_PORTS_MAX } from '../../gossip/packet.ts'
-import { ENCRYPTION_MARK } from './encryption.ts'
+
+/** Ends the first part. A running member of 0.9.0 expects it, and otherwise does not encrypt its connections. */
+export const ENCRYPTION_MARK = 0
 
 export function announcedPorts(ports: readonly number[], blocked: readonly number[]): number[] {
   if (ports.length === 0) return []
   return [...ports, ENCRYPTION_MARK, ...blocked].slice(0, HOST_PORTS_MAX)
 }
 
-/** 0 for a node of 0.2.0, which announces no mark. */
+/** 0 for a node that does not serve. */
 export function hostCount(hostPorts: readonly number[]): number {
   return Math.max(0, hostPorts.indexOf(ENCRYPTION_MARK))
 }

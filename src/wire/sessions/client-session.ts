@@ -105,11 +105,7 @@ export class HostSessionLink {
   readonly #decoder = new FrameDecoder()
   #stream: Duplex | undefined
   /** Frames to send. They are kept until the link is open. */
-  readonly #unsent = new FrameBatch(
-    () => this.#flush(),
-    // The message is too large for the host. The batch contains a `close` for the host in its place.
-    (sid) => this.#init.onFrame(this, { type: 'close', sid, code: 1009, reason: 'too large' }),
-  )
+  readonly #unsent = new FrameBatch(() => this.#flush())
   #closed = false
   /** By the session of their question: see `whenAnswered`. */
   readonly #waiting = new Map<SessionId, () => void>()
@@ -127,10 +123,7 @@ export class HostSessionLink {
       timeoutMs,
     }
     this.#cancelConnect = links.reach(to, options, {
-      opened: (stream, fields) => {
-        this.#unsent.acceptsDataFrames = fields?.get(HEADER.data) !== undefined
-        this.#open(stream)
-      },
+      opened: (stream) => this.#open(stream),
       failed: ({ message }) => this.destroy(message),
     })
   }
@@ -290,7 +283,7 @@ export class ClientSession {
   #unackedBytes = 0
   /** How many of `#unacked` were sent to the present host. */
   #sentToHost = 0
-  /** The present host has asked for pings and pongs. A host before 0.8.0 would close the link when it gets one. */
+  /** The present host has asked for pings and pongs. */
   #relaysPings = false
 
   constructor(sid: SessionId, id: WorkerId, opening: Opening) {

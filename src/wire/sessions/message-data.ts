@@ -1,9 +1,6 @@
 /**
  * Batches of messages on a session link. Data for several sessions is sent once, with the list of
  * its receivers, and long data in parts. The sender decides how long the receiver caches it.
- *
- * Both ends announce support by `HEADER.data`. Version 0.2.0 accepts only messages that contain
- * their data.
  */
 
 export type MessageData = string | Uint8Array

@@ -38,10 +38,7 @@ import {
 
 /** Collects the frames that one end of a link sends, and writes those of one macrotask together. */
 export class FrameBatch {
-  /** The other end accepts data in separate frames. If not, the size of messages is limited. */
-  acceptsDataFrames = false
   readonly #flush: () => void
-  readonly #tooLarge: (sid: SessionId) => void
   #frames: (Buffer | MessageFrame)[] = []
   #bytes = 0
   readonly #acks = new Map<SessionId, number>()
@@ -50,13 +47,9 @@ export class FrameBatch {
   readonly #receivers = new Map<MessageData, number>()
   #scheduled = false
 
-  /**
-   * `flush` must call `take`. `tooLarge`: the other end cannot accept a message of the session, and
-   * gets a `close` in its place.
-   */
-  constructor(flush: () => void, tooLarge: (sid: SessionId) => void = () => undefined) {
+  /** `flush` must call `take`. */
+  constructor(flush: () => void) {
     this.#flush = flush
-    this.#tooLarge = tooLarge
   }
 
   /** Without acknowledgements. */
@@ -66,7 +59,7 @@ export class FrameBatch {
 
   /** Whether the other end has the data cached, or gets it with this batch. */
   has(data: MessageData): boolean {
-    return this.acceptsDataFrames && (this.#receivers.has(data) || this.#data.has(data))
+    return this.#receivers.has(data) || this.#data.has(data)
   }
 
   add(frame: Frame): void {
@@ -90,12 +83,10 @@ export class FrameBatch {
     const send = (frame: Frame | DataFrame): void => void out.push(encodeFrame(frame))
     for (let at = 0; at < this.#frames.length;) {
       const frame = this.#frames[at]!
-      if (!Buffer.isBuffer(frame) && this.acceptsDataFrames) at = this.#sendMessages(at, send)
-      else {
-        if (Buffer.isBuffer(frame)) out.push(frame)
-        else this.#sendWhole(frame, send)
+      if (Buffer.isBuffer(frame)) {
+        out.push(frame)
         at++
-      }
+      } else at = this.#sendMessages(at, send)
     }
     this.#data.trim(send)
     for (const [sid, n] of this.#acks) send({ type: 'ack', sid, n })
@@ -166,16 +157,6 @@ export class FrameBatch {
     return data.length > PART_BYTES_MAX || this.#receivers.get(data) !== 1 || this.#data.has(data)
   }
 
-  /** For a peer that does not accept data in separate frames. */
-  #sendWhole(frame: MessageFrame, send: (frame: Frame) => void): void {
-    const { sid, data } = frame
-    if (Buffer.byteLength(data) <= MESSAGE_BYTES_MAX) send(frame)
-    else {
-      send({ type: 'close', sid, code: 1009, reason: 'the message is too large' })
-      this.#tooLarge(sid)
-    }
-  }
-
   #schedule(): void {
     if (this.#scheduled) return
     this.#scheduled = true
@@ -230,7 +211,7 @@ export type Frame =
       readonly front: string
       readonly shard: number
       readonly boot: number
-      /** It accepts `relay-pings` and `ping`. Fronts before 0.8.0 do not, nor do workers and tasks that are clients. */
+      /** It accepts `relay-pings` and `ping`. Workers and tasks that are clients do not. */
       readonly takesPings?: boolean
       /** The shard of an earlier `boot` has not died, but is being replaced, and still serves its sessions. */
       readonly hasPredecessor?: boolean
@@ -277,7 +258,7 @@ export type Frame =
   /**
    * Host → front: the session is not here. With `owner`: try that host. With `again`: find the owner.
    * Without both, in reply to `attach`: the session is lost. With `answer`: the worker answers the
-   * request itself. A front that does not know `answer` reports `status`.
+   * request itself.
    */
   | {
       readonly type: 'refuse'
@@ -285,7 +266,6 @@ export type Frame =
       readonly status: number
       readonly reason: string
       readonly owner?: OwnerAddress
-      /** A front that does not know it closes the client with 1012. */
       readonly again?: boolean
       readonly answer?: PlainAnswer
       /** Only in reply to a call. `thrown`: what the worker threw, packed. */

@@ -133,9 +133,8 @@ const DETAIL = {
   lastMove: MOVE,
 }
 
-t.test('explain shows candidates, traffic, caution and the last move', async (t) => {
-  const caution = { times: 4, peers: ['n2', 'n3'], ageMs: 12_000, promised: 0.14, brought: 0.01 }
-  const answers = { 'GET /api/workers/{class}/{key}': { ...DETAIL, caution } }
+t.test('explain shows candidates, traffic and the last move', async (t) => {
+  const answers = { 'GET /api/workers/{class}/{key}': DETAIL }
   const { stdout } = await shown(t, answers, 'explain', 'counter/a')
   t.match(stdout, /^counter\/a lives on n1 under epoch 3\n/)
   t.match(stdout, /last decision: create, by n2, \d+m ago; chosen: n1\n/)
@@ -146,8 +145,6 @@ t.test('explain shows candidates, traffic, caution and the last move', async (t)
   t.match(stdout, /\nn2 +3\.000 +0\.1000 +0\.7321 +5\.00 ms old +chosen\n/)
   t.match(stdout, /\nit talks to room\/x on n2: 12\.3\/s, 5\.0 kB\/s\n/)
   t.match(stdout, /\nit talks to fronts on 10\.0\.0\.9: 3\.0\/s, 100 B\/s\n/)
-  t.match(stdout, /\nn1 is careful: it moves work only for 4 times the usual difference in load\n/)
-  t.match(stdout, /\n {2}12s ago, moves to n2, n3 had narrowed a difference by 1% .*, not by 14%\n/)
   t.match(
     stdout,
     `counter/a moved from n1 to n3

@@ -23,6 +23,6 @@ t.test('members whose keys differ in what Windows adds are one cluster', async (
   t.same(
     Object.fromEntries(members.map(({ id, accepts }) => [id, accepts])),
     Object.fromEntries(Object.entries(GIVEN).map(([id, key]) => [id, [keyId(key)]])),
-    'each uses its key as it got it, which members of release 0.3.0 need',
+    'each uses its key as it got it',
   )
 })

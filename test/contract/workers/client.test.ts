@@ -400,25 +400,3 @@ t.test('waits longer and longer for a front that drops it again and again', asyn
   await until('five attempts', () => times.length === 5)
   t.ok(times[4]! - times[3]! > 90, `attempts at ${times.map(Math.round).join(', ')} ms`)
 })
-
-t.test('calls hosts of 0.2.0 in their way', async (t) => {
-  const front = await Front.start(t)
-  const answers: Record<string, unknown[]> = {
-    add: [3],
-    '': [null, 'ARIES_E_BAD_REQUEST'],
-    open: ['1970-01-01T00:00:00.000Z'],
-  }
-  front.onMessage = (ws, text) => {
-    if (!text.startsWith('m')) return
-    const [id, method] = JSON.parse(text.slice(2)) as [number, string]
-    ws.send(`m\u0001${JSON.stringify([id, ...answers[method]!])}`)
-  }
-  const { client } = follow(t, front.url)
-  const calls = client.calls as Record<string, (...args: unknown[]) => Promise<unknown>>
-  t.equal(await calls['add']!(1, 2), 3)
-  t.equal(await calls['open']!(new Date(0)), '1970-01-01T00:00:00.000Z')
-  const sent = front.heard.flatMap((text) => text.split('m\u0001')[1] ?? [])
-  t.same(JSON.parse(sent[0]!), [1, 'add', [1, 2], 'add'])
-  t.same(JSON.parse(sent[2]!), [3, 'open', ['1970-01-01T00:00:00.000Z']])
-  await t.rejects(calls['open']!(1n), { name: 'TypeError' })
-})

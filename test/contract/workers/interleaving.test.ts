@@ -422,11 +422,11 @@ t.test('a failed call of a client is answered, and its socket stays open', async
     hello: (_own, ws) => ws!.send('hello'),
   })
   const client = await room.connect()
-  await client.send('\u0001[7,"refuse",[]]')
+  await client.send('\u0001[7,"",[],"refuse"]')
   await client.send('hello')
   gate.open()
   await until('the call is answered', () => client.messages.length === 2)
-  t.same(client.messages, ['hello', '\u0001[7,null,"ARIES_E_WORKER_FAILED"]'])
+  t.same(client.messages, ['hello', '\u0001[7,null,"ARIES_E_WORKER_FAILED",1]'])
   t.equal(client.closed, undefined)
   t.equal(await room.call.add(), 2)
 })

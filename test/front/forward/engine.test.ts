@@ -7,7 +7,7 @@ import { connect as connectTls, createServer as createTlsServer } from 'node:tls
 import { Worker } from 'node:worker_threads'
 import t, { type Test } from 'tap'
 import type { AriesError } from '../../../src/base/errors.ts'
-import { Tokens, tokenSet } from '../../../src/base/keys.ts'
+import { credentialsFor, Tokens } from '../../../src/base/keys.ts'
 import { ConnectionQueue, type PoolWaiter } from '../../../src/front/forward/connection-queue.ts'
 import type {
   UpstreamConnection,
@@ -147,7 +147,7 @@ t.test('a request that is cancelled when another fails is not failed, too', asyn
 })
 
 t.test('first requests to another machine wait for its link', async (t) => {
-  const tokens = new Tokens(tokenSet(['a key'], { encrypts: true, requiresTls: false }))
+  const tokens = new Tokens(credentialsFor({ keys: ['a key'] }))
   const { server, port } = await serveProcess(
     t,
     {

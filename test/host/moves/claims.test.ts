@@ -45,7 +45,8 @@ t.test('a claim that is repeated until the store answers is reported once', asyn
   await nextTurn()
   const { handlers } = link as unknown as { handlers: { message(message: object): void } }
   const { count, value: digest } = new Digest()
-  handlers.message({ type: 'fence', seq: 0, version: 0, count, digest, sessions: [] })
+  const past = { heapBytes: 0, badShare: 0 }
+  handlers.message({ type: 'fence', seq: 0, version: 0, count, digest, sessions: [], past })
   while (claims < 4) {
     await nextTurn()
     clock.runUntil(clock.nowMs() + RETRY_MS)

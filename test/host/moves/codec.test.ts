@@ -12,6 +12,7 @@ const messages = [
   { type: 'abort', why: 'x' },
   {
     type: 'fence',
+    past: { heapBytes: 0, badShare: 0 },
     seq: 4,
     version: 1,
     whole: [

@@ -56,7 +56,7 @@ t.test('an optional move gives way to a long turn, whenever that begins', async 
     if (type !== 'prepare') return
     late = hold('late')
     await late
-    it.say(socket, { type: 'prepared', classVersion: 0, takesPacked: true })
+    it.say(socket, { type: 'prepared', classVersion: 0 })
   })
   t.teardown(() => target.stop())
   const to = await target.start('n2')

@@ -29,7 +29,16 @@ function source(bytes: number, version = 1, target = 'n2'): Source {
 
 const quiet = {
   type: 'quiet',
-  fence: { type: 'fence', seq: 3, version: 1, count: 0, digest: 0, whole: [], sessions: [] },
+  fence: {
+    type: 'fence',
+    seq: 3,
+    version: 1,
+    count: 0,
+    digest: 0,
+    whole: [],
+    sessions: [],
+    past: { heapBytes: 0, badShare: 0 },
+  },
 } as const
 
 t.test('a copy or a turn that takes too long names its limit', (t) => {

@@ -30,7 +30,16 @@ const fence = (sections: Record<string, number>): ToTarget => {
   const digest = new Digest()
   for (const [name, byte] of Object.entries(sections)) digest.set(name, Uint8Array.of(byte))
   const { count, value } = digest
-  return { type: 'fence', seq: 3, version: 1, whole: undefined, count, digest: value, sessions: [] }
+  return {
+    type: 'fence',
+    seq: 3,
+    version: 1,
+    whole: undefined,
+    count,
+    digest: value,
+    sessions: [],
+    past: { heapBytes: 0, badShare: 0 },
+  }
 }
 
 t.test('sorts sections that arrive late, twice or out of order', async (t) => {

@@ -168,7 +168,14 @@ export class Move extends Workers {
     const check = { version: 0, count: length, digest: sent.value }
     this.source({
       type: 'quiet',
-      fence: { type: 'fence', seq: length, ...check, whole, sessions: [] },
+      fence: {
+        type: 'fence',
+        seq: length,
+        ...check,
+        whole,
+        sessions: [],
+        past: { heapBytes: 0, badShare: 0 },
+      },
     })
   }
 

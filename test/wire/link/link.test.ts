@@ -2,7 +2,12 @@ import { once } from 'node:events'
 import { connect, createServer, type Socket } from 'node:net'
 import { createServer as createTlsServer, type TLSSocket } from 'node:tls'
 import t, { type Test } from 'tap'
-import { type MemberCredentials, NO_TOKENS, Tokens, tokenSet } from '../../../src/base/keys.ts'
+import {
+  credentialsFor,
+  type MemberCredentials,
+  NO_TOKENS,
+  Tokens,
+} from '../../../src/base/keys.ts'
 import { HEADER, LINK_PROTOCOL } from '../../../src/wire/headers.ts'
 import { MuxLink, type MuxStream, WINDOW_BYTES } from '../../../src/wire/link.ts'
 import { Links } from '../../../src/wire/links.ts'
@@ -106,7 +111,7 @@ t.test('a broken connection ends all streams', async (t) => {
 const HOST = '0.0.0.0'
 
 function given(...keys: string[]): MemberCredentials {
-  return tokenSet(keys, { encrypts: true, requiresTls: false })
+  return credentialsFor({ keys })
 }
 
 /** The process of a member, behind a wire that keeps all that passes. */

@@ -20,7 +20,7 @@ import { until } from '../../helpers/until.ts'
 const TOKEN = 'secret'
 const TIMEOUT_MS = 20_000
 
-/** The process of a member. `hasLinks`: false for release 0.1. */
+/** The process of a member. `hasLinks`: false if it refuses them. */
 async function member(
   t: Test,
   handle: (http: ServerExchange) => void = (http) => http.send(200, '', 'ok'),

@@ -77,14 +77,14 @@ export const TO_TARGET = {
   /**
    * The mailbox is paused and everything up to `seq` is committed. The target may claim the worker.
    * `whole`: the whole state, if it is small and was not copied before. `sessions`: see `packSessions`.
-   * `past`: see `Past`. A source of 0.7.0 sends none.
+   * `past`: see `Past`.
    */
   fence: {
     seq: count,
     ...check,
     whole: optional(sections),
     sessions: list(record({})),
-    past: optional(record({ heapBytes: figure, badShare: figure })),
+    past: record({ heapBytes: figure, badShare: figure }),
   },
   abort: { why: text },
 } satisfies Shapes
@@ -98,8 +98,6 @@ export const TO_SOURCE = {
     classVersion: count,
     /** The target is on the same machine, according to `proof`. */
     readsFiles: optional(flag),
-    /** Always true. Without it, a source of 0.3.0 does not use `packSessions`. */
-    takesPacked: optional(flag),
   },
   refused: failure,
   applied: { n: count },

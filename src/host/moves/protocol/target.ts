@@ -186,7 +186,6 @@ export class Target {
       send({
         type: 'prepared',
         classVersion,
-        takesPacked: true,
         ...(readsFiles && { readsFiles }),
       }),
     ]

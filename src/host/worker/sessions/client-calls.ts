@@ -1,8 +1,7 @@
 /**
  * Calls of clients (`aries/client`) to the methods that a class opens to them in `static clientMethods`. Call and
- * answer are text messages of the session: U+0001, then `[id, name, args, method]` or `[id, result, code, 1]`, written
- * by `pack`. `name` is the method, or empty if JSON alone would misread `args`. Clients of 0.2.0 send `[id, method,
- * args]`, and get `[id, result, code]`, both plain JSON.
+ * answer are text messages of the session: U+0001, then `[id, '', args, method]` or `[id, result, code, 1]`, written
+ * by `pack`. Running clients and hosts of 0.9.0 expect the second place of a call and the last place of a failure.
  */
 import type { AriesError } from '../../../base/errors.ts'
 import { pack, unpack } from '../../../worker/client-values.ts'
@@ -19,8 +18,6 @@ export interface ClientCall {
   readonly id: number
   readonly method: string
   readonly args: readonly unknown[]
-  /** The client is from 0.2.0. */
-  readonly isOld: boolean
 }
 
 /** The methods that a class opens to clients. Undefined: none. */
@@ -34,17 +31,15 @@ export function clientCallIn(worker: Worker, message: string | Uint8Array): Clie
   if (typeof message !== 'string' || !message.startsWith(CALL)) return undefined
   if (!clientMethodsOf(worker)) return undefined
   try {
-    const call = unpack(message.slice(CALL.length)) as [number, string, unknown[], string?]
-    const [id, name, args, method = name] = call
-    const isOld = call.length < 4
-    return Number.isSafeInteger(id) && Array.isArray(args) ? { id, method, args, isOld } : undefined
+    const [id, , args, method] = unpack(message.slice(CALL.length)) as [number, '', unknown, string]
+    return Number.isSafeInteger(id) && Array.isArray(args) ? { id, method, args } : undefined
   } catch {
     return undefined
   }
 }
 
 export function answer(worker: Worker, socket: WorkerSocket, call: ClientCall): unknown {
-  const { id, method, args, isOld } = call
+  const { id, method, args } = call
   const target = (worker as unknown as Record<string, Method | undefined>)[method]
   if (!clientMethodsOf(worker)?.includes(method) || typeof target !== 'function') {
     socket.send(failure(call, 'ARIES_E_BAD_REQUEST'))
@@ -56,7 +51,7 @@ export function answer(worker: Worker, socket: WorkerSocket, call: ClientCall): 
         `${method} returns a stream, which clients cannot get: send messages instead`,
       )
     }
-    socket.send(CALL + (isOld ? JSON.stringify([id, result ?? null]) : pack([id, result])))
+    socket.send(CALL + pack([id, result]))
   }
   const result = target.call(worker, socket, ...args)
   return isPromise(result) ? result.then(reply) : reply(result)
@@ -70,6 +65,6 @@ export function failedCall(call: ClientCall, { code, cause }: AriesError): strin
   return failure(call, isFromWorker ? ownCode : code)
 }
 
-function failure({ id, isOld }: ClientCall, code: string): string {
-  return CALL + JSON.stringify(isOld ? [id, null, code] : [id, null, code, 1])
+function failure({ id }: ClientCall, code: string): string {
+  return CALL + JSON.stringify([id, null, code, 1])
 }

@@ -31,7 +31,7 @@ interface SharedFile {
   readonly fd: number
   /** Shows whether `fd` is still the same file. */
   readonly inode: string
-  /** A new file may get the inode of a closed one, too. Older hosts do not send it. */
+  /** A new file may get the inode of a closed one, too. Absent: the system does not tell it. */
   readonly created?: string | undefined
 }
 

@@ -58,7 +58,7 @@ const SERVER_VERSION_MIN = 150_000
 
 /** In a copied store the rows are the same, but the table has another oid. */
 const ID = "SELECT value, 'aries_meta'::regclass::oid AS oid FROM aries_meta WHERE name = 'id'"
-/** A note that members of older versions ignore. Claims lock it, so it must exist. */
+/** Claims lock this note, so it must exist. */
 const HAS_LAST_EPOCH = `SELECT FROM aries_meta WHERE name = '${LAST_EPOCH}'`
 const ADD_LAST_EPOCH = `INSERT INTO aries_meta VALUES ('${LAST_EPOCH}', '0') ON CONFLICT DO NOTHING`
 
