@@ -1,44 +1,58 @@
 /** Reads what users save, as editors and shells of Linux, Windows and macOS write it. */
+import { isUtf8 } from 'node:buffer'
 import { readFileSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
+import { legacyHookDecode } from '@exodus/bytes/encoding-lite.js'
 import { AriesError } from './errors.ts'
 
-/** Stands for a character in another encoding. The bytes do not tell which one it is, so it is never guessed. */
-export const UNREADABLE = '\ufffd'
-export const UNREADABLE_MESSAGE =
-  'has a character in an older encoding such as Windows-1252; save the file as UTF-8'
-export const ZERO_MESSAGE =
-  'contains zero bytes, so it is probably UTF-32 or a mix of encodings; save the file as UTF-8'
+export const GARBLED_MESSAGE =
+  'has a character in another encoding, such as Windows-1252 or UTF-16 without a byte-order mark; save the file as UTF-8'
 
-/** By kind of file: matches its comments, which may be in any encoding, and in the first group its quoted texts. */
-const SYNTAX = {
-  /** Only whole lines are comments. */
+/** For the formats that Aries has no parser for: matches their comments, and in the first group their quoted texts. */
+const COMMENTS = {
   lines: /()^[ \t]*#.*/gm,
-  /** TOML and `.env`. */
-  settings: /("""[\s\S]*?"""|"(?:\\.|[^"\\])*"|'[^']*')|#.*/g,
-  /** JSON, JavaScript and TypeScript. */
-  script: /("(?:\\.|[^"\\\r\n])*"|'(?:\\.|[^'\\\r\n])*'|`[^`]*`)|\/\/.*|\/\*[\s\S]*?\*\//g,
   sql: /('[^']*'|"[^"]*")|--.*|\/\*[\s\S]*?\*\//g,
   html: /()<!--[\s\S]*?-->/g,
 } as const
 
-export type Syntax = keyof typeof SYNTAX
+export type Syntax = keyof typeof COMMENTS
 
-/** A file whose text would be garbled. */
+/** A file with a garbled value. */
 export class EncodingError extends AriesError {
   readonly file: string
   readonly position: { readonly line: number; readonly column: number }
-  /** The message without the file and the position. */
-  readonly words: string
 
-  /** `before`: the text up to the character. */
-  constructor(file: string, before: string, words: string) {
-    const lines = before.split(/\r\n?|\n/)
-    super('ARIES_E_CONFIG', `${file}:${lines.length}: ${words}`)
+  /** `before`: the text up to the value. */
+  constructor(file: string, before: string) {
+    const lines = before.split('\n')
+    super('ARIES_E_CONFIG', `${file}:${lines.length}: ${GARBLED_MESSAGE}`)
     this.file = file
     this.position = { line: lines.length, column: lines.at(-1)!.length + 1 }
-    this.words = words
   }
+}
+
+/** Decodes UTF-8, or the encoding that a byte-order mark names. Check the values in the text with `isGarbled`. */
+export function decodeText(bytes: Uint8Array): string {
+  const text = legacyHookDecode(bytes)
+  // With the line ends of an old Mac, the first comment would hide the rest of the file.
+  return text.includes('\n') ? text : text.replaceAll('\r', '\n')
+}
+
+/** U+FFFD stands for bytes that were not decoded. Zero bytes come from UTF-16 that was read as UTF-8. */
+export function isGarbled(value: string): boolean {
+  return /[\0\ufffd]/.test(value)
+}
+
+/** Decodes a file that is all values, except for the comments of `syntax`. Throws an `EncodingError`. */
+export function textOf(bytes: Uint8Array, file: string, syntax?: Syntax): string {
+  const text = decodeText(bytes)
+  const blank = (token: string, quoted?: string): string => quoted || ' '.repeat(token.length)
+  // Valid UTF-8 may have U+FFFD as data, as the dump of a database does.
+  const at = (syntax ? text.replace(COMMENTS[syntax], blank) : text).search(
+    isUtf8(bytes) ? /\0/ : /[\0\ufffd]/,
+  )
+  if (at >= 0) throw new EncodingError(file, text.slice(0, at))
+  return text
 }
 
 /** Rejects with the error of the system, or with an `EncodingError`. See `textOf`. */
@@ -50,59 +64,6 @@ export function readTextSync(file: string, syntax?: Syntax): string {
   return textOf(readFileSync(file), file, syntax)
 }
 
-/**
- * Decodes UTF-8 and UTF-16. Lines end with LF or CRLF. Throws an `EncodingError` for a character in another encoding,
- * unless it is in a comment of `syntax`.
- */
-export function textOf(bytes: Uint8Array, file: string, syntax?: Syntax): string {
-  const text = decoded(bytes)
-  const tokens = syntax && SYNTAX[syntax]
-  const zero = text.indexOf('\0')
-  if (zero >= 0) throw new EncodingError(file, text.slice(0, zero), ZERO_MESSAGE)
-  if (text.includes(UNREADABLE) && !isValid(bytes)) {
-    const blank = (token: string, quoted?: string): string => quoted || ' '.repeat(token.length)
-    const at = (tokens ? text.replace(tokens, blank) : text).indexOf(UNREADABLE)
-    if (at >= 0) throw new EncodingError(file, text.slice(0, at), UNREADABLE_MESSAGE)
-  }
-  // A carriage return in a text of SQL is data.
-  if (syntax !== 'sql' || !LONE_CR.test(text)) return withLineFeeds(text)
-  return text.replace(new RegExp(`${SYNTAX.sql.source}|${LONE_CR.source}`, 'g'), (token, quoted) =>
-    quoted ? token : withLineFeeds(token),
-  )
-}
-
-/** Like `textOf`, for a parser that finds `UNREADABLE` in its values by itself. */
-export function decodeText(bytes: Uint8Array): string {
-  return withLineFeeds(decoded(bytes))
-}
-
-const LONE_CR = /\r(?!\n)/
-
-function withLineFeeds(text: string): string {
-  return text.split(LONE_CR).join('\n')
-}
-
-/** Files that were joined have a byte-order mark at the start of each part. */
-function decoded(bytes: Uint8Array): string {
-  return new TextDecoder(encodingOf(bytes)).decode(bytes).replace(/^\ufeff+/gm, '')
-}
-
-function isValid(bytes: Uint8Array): boolean {
-  try {
-    new TextDecoder(encodingOf(bytes), { fatal: true }).decode(bytes)
-    return true
-  } catch {
-    return false
-  }
-}
-
-/** Detects UTF-16 by the byte-order mark or by the first character, which is nearly always ASCII in these files. */
-function encodingOf([first, second]: Uint8Array): string {
-  if ((first === 0xff && second === 0xfe) || (first && second === 0)) return 'utf-16le'
-  if ((first === 0xfe && second === 0xff) || (first === 0 && second)) return 'utf-16be'
-  return 'utf-8'
-}
-
 /** The value of an environment variable, without what a file from Windows has left at its ends. */
 export function cleanValue(value: string): string {
   const line = value.replace(/^\ufeff/, '')
@@ -112,7 +73,7 @@ export function cleanValue(value: string): string {
 
 /** Explains why the value of an environment variable is garbled, without showing it. */
 export function valueProblem(name: string, value: string): string | undefined {
-  if (!value.includes(UNREADABLE)) return undefined
+  if (!isGarbled(value)) return undefined
   return `the environment variable ${name} has a character in an older encoding such as Windows-1252; set it in UTF-8`
 }
 

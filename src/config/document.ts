@@ -15,7 +15,7 @@ import {
   visit,
 } from 'yaml'
 import { fingerprintOf } from '../base/fingerprint.ts'
-import { decodeText, UNREADABLE, UNREADABLE_MESSAGE, ZERO_MESSAGE } from '../base/text.ts'
+import { decodeText, GARBLED_MESSAGE, isGarbled } from '../base/text.ts'
 import { DATA_FOLDER, GENERATED_MAP, isProjectFile } from './project.ts'
 import { loadPlatform } from './project-platform.ts'
 import {
@@ -247,7 +247,7 @@ export class ConfigDocument {
   #checkSyntax(): void {
     const zero = this.#text.indexOf('\0')
     if (zero >= 0) {
-      this.#addAt(zero, ZERO_MESSAGE)
+      this.#addAt(zero, GARBLED_MESSAGE)
       return
     }
     const masked = maskVariables(this.#text)
@@ -269,7 +269,8 @@ export class ConfigDocument {
         let written = unmask(scalar.value)
         scalar.value = written
         const offset = scalar.range?.[0] ?? 0
-        if (written.includes(UNREADABLE)) this.#addAt(offset, UNREADABLE_MESSAGE)
+        // The escape `\0` is meant.
+        if (isGarbled(written.replaceAll('\0', ''))) this.#addAt(offset, GARBLED_MESSAGE)
         const keys = ancestors.flatMap((each) => (isPair(each) ? String(each.key) : []))
         const isOfProgram = OF_PROGRAM.test(keys.join(' '))
         const isForShell = isOfProgram && !keys.includes('env') && isPair(ancestors.at(-1))

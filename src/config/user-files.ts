@@ -36,7 +36,7 @@ export class UserFiles {
   async #read(file: string, path: KeyPath): Promise<Users> {
     const document = this.#document
     this.fingerprints.set(file, await fileFingerprint(file))
-    const text = await readText(file).catch(({ code, message }: NodeJS.ErrnoException) => {
+    const text = await readText(file, 'lines').catch(({ code, message }: NodeJS.ErrnoException) => {
       const hint = pathHint(file, document.file) || '; create it with `htpasswd -cB`'
       document.add(
         path,

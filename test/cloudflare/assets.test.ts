@@ -100,6 +100,7 @@ t.test('only the files of the folder are served', async (t) => {
   hidden.push(
     '/a.map',
     '/ignored/a.txt',
+    '/ignored//a.txt',
     '/.assetsignore',
     '/_headers',
     '/a.txt%00',
@@ -113,6 +114,12 @@ t.test('only the files of the folder are served', async (t) => {
   t.equal(await answer(served, '/a%20b'), 'a b')
   t.equal(await answer(served, '//a.txt?b=c'), '307 /a.txt?b=c')
   t.equal(await answer(served, '/@at.js'), '307 /%40at.js')
+})
+
+t.test('a garbled .assetsignore gives no file away', async (t) => {
+  const served = assets(t, {}, { 'köln.txt': 'private' })
+  writeFileSync(join(t.testdirName, 'public/.assetsignore'), '# für\nköln.txt', 'latin1')
+  await t.rejects(answer(served, '/k%C3%B6ln.txt'), { message: /assetsignore:2: .*as UTF-8$/ })
 })
 
 t.test('the project handles requests without a file, as its settings say', async (t) => {

@@ -36,7 +36,7 @@ t.test('the files of a project are read in UTF-16, and with any comments', async
   const forms = {
     'UTF-16': (comment: string, text: string) => utf16(`${comment}\r\n${text}\r\n`),
     'lines of an old Mac': (comment: string, text: string) => `${comment}\r${text}\r`,
-    'two files that were joined': (comment: string, text: string) => `${comment}\n\ufeff${text}`,
+    'UTF-8 with a mark': (comment: string, text: string) => `\ufeff${comment}\n${text}`,
     'a comment in Windows-1252': (comment: string, text: string) =>
       Buffer.concat([latin1(`${comment}\n`), Buffer.from(text)]),
   }
@@ -62,13 +62,19 @@ t.test('SQL keeps a carriage return and a replacement character in its texts', a
 t.test('a file whose values would be garbled is refused with its line', async (t) => {
   const refused: Files = {
     'wrangler.json': latin1(`\n${WRANGLER}`),
-    '.dev.vars': latin1('A=1\nSECRET="a # Köln"'),
+    'wrangler.toml': latin1('# für\nvars.TOWN = "Köln"'),
+    '.dev.vars': latin1('# für\nSECRET="a # Köln"'),
     '.env': Buffer.concat([Buffer.from('A=1\n'), utf16('APPENDED=1').subarray(2)]),
     'db/steps/1.sql': latin1("-- it's\nSELECT '-- Köln';"),
   }
   for (const [name, content] of Object.entries(refused)) {
     const message = new RegExp(`${name}:2:\\d+: .*save the file as UTF-8$`)
-    await t.rejects(load(t, { 'wrangler.json': WRANGLER, [name]: content }), { message }, name)
+    const project = name.startsWith('wrangler') ? {} : { 'wrangler.json': WRANGLER }
+    await t.rejects(load(t, { ...project, [name]: content }), { message }, name)
+  }
+  for (const name of ['wrangler.json', 'config/aries.yaml']) {
+    const unmarked = utf16('{}').subarray(2)
+    await t.rejects(load(t, { [name]: unmarked }), { message: /without a byte-order mark/ }, name)
   }
 })
 
@@ -129,18 +135,15 @@ t.test('a path of Windows does not begin a new file', async (t) => {
   t.match((await load(t, { ...named, 'config/a.db\r': '' }, { FILE: 'a.db\r' })).store, /db\r$/)
 })
 
-t.test('aries check names pages, code and keys that are not as they look', async (t) => {
+t.test('aries check names pages and keys that are not as they look', async (t) => {
   const route = '  - { path: /x, respond: { status: 404 }, errorPages: { 404: ../404.html } }'
   const folder = folderWith(t, {
     'config/aries.yaml': `${CONFIG}${route}\nkey: ${variable('KEY')}\n`,
     '404.html': latin1('<!-- für -->\nKöln'),
-    'workers/hello.ts': "import './town.ts'\nexport default () => new Response()\n",
-    'workers/town.ts': latin1("// für\nexport const town = 'Köln'"),
   })
   const env = { KEY: `${'k'.repeat(20)}\r`, ARIES_CONFIG: `${folder}/config/aries.yaml\r` }
   const { code, stderr } = await aries(['check'], { env })
   t.equal(code, 0)
-  t.match(stderr, /404\.html:2: has a character in an older encoding/)
-  t.match(stderr, /town\.ts:2: has a character in an older encoding/)
+  t.match(stderr, /404\.html:2: has a character in another encoding/)
   t.match(stderr, /key: has a carriage return/)
 })

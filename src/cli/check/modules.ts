@@ -3,13 +3,11 @@ import { closeSync } from 'node:fs'
 import { Worker } from 'node:worker_threads'
 import { entryUrl } from '../../base/child-process.ts'
 import { openTemporary } from '../../base/files.ts'
-import { EncodingError, readTextSync } from '../../base/text.ts'
 import type { Project } from '../../config/project.ts'
 import { type Bundle, loadPlatform } from '../../config/project-platform.ts'
 import type { Config } from '../../config/schema.ts'
 import type { Problems } from '../../config/text/problems.ts'
 import { storeBundle } from '../../host/authors/code-image.ts'
-import { importsOf } from '../dev/code-watch.ts'
 
 const LOAD_MS_MAX = 10_000
 
@@ -49,27 +47,10 @@ export async function loadModules(
     while (loaded.length < modules.length) {
       loaded.push(...(await load(modules.slice(loaded.length), image, loadMsMax)))
     }
-    const { files } = await importsOf(modules.map(({ file }) => file))
-    const warnings = [
-      ...(bundle?.warnings ?? []),
-      ...garbledCode([...files, ...(bundle?.files ?? [])]),
-    ]
-    return [...loaded, ...warnings.map((warning) => ({ warning }))]
+    return [...loaded, ...(bundle?.warnings ?? []).map((warning) => ({ warning }))]
   } finally {
     closeSync(image)
   }
-}
-
-/** Node and esbuild take all code for UTF-8, and garble its texts without a word. */
-function garbledCode(files: readonly string[]): string[] {
-  return files.flatMap((file) => {
-    try {
-      if (/\.(?:[cm]?[jt]sx?|json)$/.test(file)) readTextSync(file, 'script')
-      return []
-    } catch (error) {
-      return error instanceof EncodingError ? [error.message] : []
-    }
-  })
 }
 
 async function bundleInto(

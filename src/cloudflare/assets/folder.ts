@@ -1,11 +1,11 @@
 /** The folder of static assets: the files that are served, and their rules. */
 import { readdir, readFile, realpath, stat } from 'node:fs/promises'
-import { join, sep } from 'node:path'
+import { join, posix, sep } from 'node:path'
+import ignore, { type Ignore } from 'ignore'
 import { fileFingerprint } from '../../base/files.ts'
-import { decodeText } from '../../base/text.ts'
+import { decodeText, EncodingError, readText, textOf } from '../../base/text.ts'
 import { formatFile } from '../../config/text/problems.ts'
 import type { AssetSettings } from '../wrangler/project.ts'
-import { ignoredBy } from './ignored.ts'
 import { type HeaderRule, parseHeaders, parseRedirects, type Redirect } from './rules.ts'
 
 const HEADERS = '_headers'
@@ -27,18 +27,24 @@ export class AssetFolder {
   readonly headers: () => Promise<readonly HeaderRule[]>
   readonly redirects: () => Promise<readonly Redirect[]>
   readonly #folder: string
-  readonly #isIgnored: () => Promise<(path: string) => boolean>
+  readonly #ignored: () => Promise<Ignore>
   #top: Promise<Top | undefined> | undefined
   #topUntilMs = 0
 
   constructor({ directory, html }: AssetSettings) {
     this.#folder = directory
     const read = <T>(name: string, parse: (text: string) => T): (() => Promise<T>) => {
-      return following(join(directory, name), parse)
+      return following(join(directory, name), (bytes) => parse(decodeText(bytes)))
     }
     this.headers = read(HEADERS, (text) => parseHeaders(text).rules)
     this.redirects = read(REDIRECTS, (text) => parseRedirects(text, html !== 'none').rules)
-    this.#isIgnored = read(IGNORE, (text) => ignoredBy(`${text}\n${NEVER}`))
+    const file = join(directory, IGNORE)
+    // A garbled pattern throws, because it would not hide its files.
+    this.#ignored = following(file, (bytes) =>
+      ignore({ ignorecase: false })
+        .add(textOf(bytes, file, 'lines'))
+        .add(NEVER),
+    )
   }
 
   /** Returns the real path of a file that clients may request. `path` is decoded and begins with `/`. */
@@ -47,10 +53,12 @@ export class AssetFolder {
     // Most requests for the project's code end here, without disk access.
     if (!top?.names.has(path.slice(1).split('/', 1)[0]!)) return undefined
     if (path.endsWith('/') || path.includes('\0') || isHidden(path)) return undefined
-    if ((await this.#isIgnored())(path)) return undefined
+    const ignored = await this.#ignored()
     try {
       const file = await realpath(join(top.root, path))
-      return file.startsWith(top.root + sep) && (await stat(file)).isFile() ? file : undefined
+      if (!file.startsWith(top.root + sep) || !(await stat(file)).isFile()) return undefined
+      // The library remembers each path, so it gets only those of files.
+      return ignored.ignores(posix.normalize(path).slice(1)) ? undefined : file
     } catch {
       return undefined
     }
@@ -74,7 +82,7 @@ async function topOf(folder: string): Promise<Top | undefined> {
   }
 }
 
-/** The lines of `_headers` and `_redirects` that have no effect, with the reason. */
+/** The lines of `_headers`, `_redirects` and `.assetsignore` that cannot be used, with the reason. */
 export async function ruleMistakes({ directory, html }: AssetSettings): Promise<string[]> {
   const read = (name: string): Promise<string> => {
     return readFile(join(directory, name)).then(decodeText, () => '')
@@ -83,10 +91,13 @@ export async function ruleMistakes({ directory, html }: AssetSettings): Promise<
     [HEADERS]: parseHeaders(await read(HEADERS)),
     [REDIRECTS]: parseRedirects(await read(REDIRECTS), html !== 'none'),
   }
-  return Object.entries(parsed).flatMap(([name, { mistakes }]) => {
+  const unused = Object.entries(parsed).flatMap(([name, { mistakes }]) => {
     const file = formatFile(join(directory, name))
     return mistakes.map(({ line, words }) => `${file}:${line}: ${words}, so it has no effect`)
   })
+  const error: unknown = await readText(join(directory, IGNORE), 'lines').catch((each) => each)
+  if (error instanceof EncodingError) unused.push(`${error.message}, or requests for assets fail`)
+  return unused
 }
 
 /** Hidden files may contain secrets. Well-known files are public (RFC 8615). */
@@ -95,7 +106,7 @@ function isHidden(path: string): boolean {
 }
 
 /** Caches a parsed file, which may be missing, and reloads it when it changes. */
-function following<T>(file: string, parse: (text: string) => T): () => Promise<T> {
+function following<T>(file: string, parse: (bytes: Uint8Array) => T): () => Promise<T> {
   let sign: string | undefined
   let parsed: Promise<T> | undefined
   let untilMs = 0
@@ -105,7 +116,7 @@ function following<T>(file: string, parse: (text: string) => T): () => Promise<T
     untilMs = performance.now() + FRESH_MS
     if (!parsed || now !== sign)
       parsed = readFile(file)
-        .then(decodeText, () => '')
+        .catch(() => new Uint8Array())
         .then(parse)
     sign = now
     return parsed

@@ -1,5 +1,5 @@
 /** The rules of `_headers` and `_redirects`: https://developers.cloudflare.com/workers/static-assets/ */
-import { UNREADABLE, UNREADABLE_MESSAGE } from '../../base/text.ts'
+import { GARBLED_MESSAGE, isGarbled } from '../../base/text.ts'
 
 /** Matches a request. Returns the values of `*` (`splat`) and the placeholders. */
 type Matches = (url: URL) => Readonly<Record<string, string>> | undefined
@@ -30,8 +30,7 @@ export function parseHeaders(text: string): Parsed<HeaderRule> {
   const mistakes: { line: number; words: string }[] = []
   let rule: { set: [string, string][]; removed: string[] } | undefined
   for (const { line, words } of linesOf(text)) {
-    const isGarbled = words.includes(UNREADABLE)
-    if (isGarbled) mistakes.push({ line, words: UNREADABLE_MESSAGE })
+    if (isGarbled(words)) mistakes.push({ line, words: GARBLED_MESSAGE })
     if (/^(?:\/|\S+:\/\/)/.test(words)) {
       const matches = matcherOf(words)
       rule = { set: [], removed: [] }
@@ -40,7 +39,7 @@ export function parseHeaders(text: string): Parsed<HeaderRule> {
       continue
     }
     const [, name, value] = /^([^\s:]+):\s*(\S.*)$/.exec(words) ?? []
-    if (isGarbled) continue
+    if (isGarbled(words)) continue
     if (rule === undefined)
       mistakes.push({ line, words: 'is a header that stands before the first path' })
     else if (words.startsWith('! ')) rule.removed.push(words.slice(2).trim())
@@ -84,7 +83,7 @@ interface RuleText {
 
 function redirectMistake(written: RuleText): string | undefined {
   const { from, to, status, parts, hasHtmlHandling } = written
-  if ((from + to).includes(UNREADABLE)) return UNREADABLE_MESSAGE
+  if (isGarbled(from + to)) return GARBLED_MESSAGE
   if (parts < 2 || parts > 3) return 'needs a source, a target and optionally a status'
   if (!from.startsWith('/')) return 'does not begin with a path'
   if (!/^(?:\/|https?:\/\/)/.test(to)) return 'does not lead to a path or a URL'

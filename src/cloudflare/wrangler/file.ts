@@ -1,4 +1,4 @@
-import { existsSync } from 'node:fs'
+import { existsSync, readFileSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
 import {
   findNodeAtLocation,
@@ -10,9 +10,9 @@ import {
 } from 'jsonc-parser'
 import { parse as parseToml, TomlError } from 'smol-toml'
 import { toAriesError } from '../../base/errors.ts'
-import { EncodingError, readTextSync } from '../../base/text.ts'
+import { decodeText, GARBLED_MESSAGE, isGarbled } from '../../base/text.ts'
 import { valueAt } from '../../config/issues.ts'
-import type { KeyPath, Position } from '../../config/text/problems.ts'
+import { formatPath, type KeyPath, type Position } from '../../config/text/problems.ts'
 
 /** The file in which build tools, such as Cloudflare's plugin for Vite, name their wrangler file. */
 export function redirectOf(file: string): string {
@@ -53,24 +53,30 @@ export class WranglerFile {
   readonly #text: string
   readonly #tree: Node | undefined
 
-  /** Throws `WranglerFileError` or `EncodingError` with the position of the first mistake. */
+  /** Throws `WranglerFileError` with the position of the first mistake. */
   constructor(file: string) {
     this.file = file
     this.#text = textOf(file)
-    if (file.endsWith('.toml')) {
-      this.data = tomlIn(file, this.#text)
-      return
+    if (this.#text.includes('\0')) throw new WranglerFileError(file, GARBLED_MESSAGE)
+    this.#tree = file.endsWith('.toml') ? undefined : this.#parseJson()
+    this.data = this.#tree ? getNodeValue(this.#tree) : tomlIn(file, this.#text)
+    const garbled = garbledPath(this.data)
+    if (garbled) {
+      const words = `${formatPath(garbled)}: ${GARBLED_MESSAGE}`
+      throw new WranglerFileError(file, words, this.locate(garbled))
     }
+  }
+
+  #parseJson(): Node | undefined {
     const errors: ParseError[] = []
-    this.#tree = parseTree(this.#text, errors, { allowTrailingComma: true })
+    const tree = parseTree(this.#text, errors, { allowTrailingComma: true })
     const [first] = errors
-    if (first) {
-      const words = printParseErrorCode(first.error)
-        .replace(/\B[A-Z]/g, ' $&')
-        .toLowerCase()
-      throw new WranglerFileError(file, `is not valid JSON: ${words}`, this.#position(first.offset))
-    }
-    this.data = getNodeValue(this.#tree!)
+    if (!first) return tree
+    const words = printParseErrorCode(first.error)
+      .replace(/\B[A-Z]/g, ' $&')
+      .toLowerCase()
+    const position = this.#position(first.offset)
+    throw new WranglerFileError(this.file, `is not valid JSON: ${words}`, position)
   }
 
   /** Undefined if it is unknown. In TOML, a key that several tables have is not found. */
@@ -99,6 +105,19 @@ export class WranglerFile {
   }
 }
 
+/** The path of the first garbled key or value. */
+function garbledPath(data: unknown, path: KeyPath = []): KeyPath | undefined {
+  // The escape `\u0000` is meant.
+  if (typeof data === 'string') return isGarbled(data.replaceAll('\0', '')) ? path : undefined
+  return Object.entries(data ?? {})
+    .map(([key, value]) =>
+      isGarbled(key)
+        ? path
+        : garbledPath(value, [...path, Array.isArray(data) ? Number(key) : key]),
+    )
+    .find(Boolean)
+}
+
 function tomlIn(file: string, text: string): unknown {
   try {
     return parseToml(text)
@@ -116,9 +135,8 @@ function reasonIn(message: string): string {
 
 function textOf(file: string): string {
   try {
-    return readTextSync(file, file.endsWith('.toml') ? 'settings' : 'script')
+    return decodeText(readFileSync(file))
   } catch (error) {
-    if (error instanceof EncodingError) throw error
     throw new WranglerFileError(file, `cannot be read: ${toAriesError(error).message}`)
   }
 }

@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs'
 import { basename, dirname, resolve } from 'node:path'
 import { suggest } from '../../base/suggest.ts'
-import { EncodingError } from '../../base/text.ts'
+import { EncodingError, GARBLED_MESSAGE } from '../../base/text.ts'
 import { valueAt, words } from '../../config/issues.ts'
 import type { BuildCommand } from '../../config/project.ts'
 import type { Environment } from '../../config/text/interpolate.ts'
@@ -38,7 +38,7 @@ export function readProject(
     const files = new Set([document.file, named, redirectOf(named)])
     return project && { ...project, files: [...files, ...project.files] }
   } catch (error) {
-    if (error instanceof EncodingError) problems.addAt(error.file, error.position, error.words)
+    if (error instanceof EncodingError) problems.addAt(error.file, error.position, GARBLED_MESSAGE)
     else if (error instanceof WranglerFileError)
       problems.addAt(error.file, error.position, error.message)
     else throw error

@@ -117,7 +117,6 @@ t.test('reads UTF-16, byte order marks and other encodings of editors', async (t
     'UTF-8 with a mark': (written: string) => Buffer.from(`\ufeff${written}`),
     'UTF-16': (written: string) => Buffer.from(`\ufeff${written}`, 'utf16le'),
     'UTF-16, big-endian': (written: string) => swapped(`\ufeff${written}`),
-    'UTF-16 without a mark': (written: string) => Buffer.from(written, 'utf16le'),
     'lines of an old Mac': (written: string) => Buffer.from(written.replaceAll('\n', '\r')),
     'lines of Windows': (written: string) => Buffer.from(written.replaceAll('\n', '\r\n')),
   }
@@ -126,7 +125,7 @@ t.test('reads UTF-16, byte order marks and other encodings of editors', async (t
   }
   const latin1 = (body: string): Buffer => Buffer.from(`# für alle\n${answering(body)}`, 'latin1')
   await t.resolves(serves(latin1('for'), 'for'), 'in a comment, an older encoding does no harm')
-  const says = /aries\.yaml:5:\d+: has a character in an older encoding.*UTF-8$/
+  const says = /aries\.yaml:5:\d+: has a character in another encoding.*UTF-8$/
   await t.resolves(refusal(() => writeFileSync(files.config, latin1('für')), says))
 
   const paths = configFolder(t.testdir(), { config: `${CONFIG}keyFile: ../key\n` })
