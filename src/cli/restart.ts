@@ -8,11 +8,13 @@ import { AriesError, toAriesError } from '../base/errors.ts'
 import { VERSION } from '../base/version.ts'
 import type { NodeStatusInfo } from '../wire/rpc.ts'
 import { type AdminClient, withMember } from './admin/client.ts'
+import { localKeys, localOrMemberKeys } from './admin/cluster-keys.ts'
 import { withDeadline } from './admin/deadline.ts'
 import { nodesInOrder } from './admin/node-order.ts'
 import { printReports } from './admin/reports.ts'
 import { delayText, waitText } from './admin/running-work.ts'
 import { drainFront, sharingFronts, undrainFront } from './front-commands.ts'
+import { releasesCode } from './members/releases.ts'
 import { downText, drainNode, undoDrain } from './node-commands.ts'
 import type { FinishOptions } from './terminal/options.ts'
 import { remark } from './terminal/output.ts'
@@ -101,13 +103,18 @@ export function restart(named: readonly string[], options: FinishOptions): Promi
     'cancelled: the current node stays in use, and no other node restarts',
     (cancelSignal) =>
       withDeadline(options, { isAddressed }, () =>
-        printReports(options, (client) => restartAll(client, named, cancelSignal), reportText),
+        printReports(
+          options,
+          (client) => restartAll(client, options.admin, named, cancelSignal),
+          reportText,
+        ),
       ),
   )
 }
 
 async function* restartAll(
   client: AdminClient,
+  admin: string,
   named: readonly string[],
   cancelSignal: AbortSignal,
 ): AsyncGenerator<RestartReport> {
@@ -121,6 +128,8 @@ async function* restartAll(
     const others = cluster.members.filter(({ role }) => role === 'front').map(({ id }) => id)
     remark(`nothing was restarted; to replace fronts, name them: aries restart ${others.join(' ')}`)
   }
+  if (cluster.release !== undefined)
+    await mustKeepWorkingDirectory(client, admin, cluster.release, valid)
   const ids = named.length === 0 ? [...valid, ...fronts.keys()] : named
   // A member that a broken restart has left drained could not take the workers or addresses of the others.
   const leftOver = (await leftDrained(client, cluster)).filter((id) => ids.includes(id))
@@ -133,6 +142,28 @@ async function* restartAll(
     yield report
     if (report.failure !== null) return
   }
+}
+
+/** Throws if one of the nodes is a running 0.9.0 whose tasks or workers would get another working directory. */
+async function mustKeepWorkingDirectory(
+  client: AdminClient,
+  admin: string,
+  release: string,
+  nodes: ReadonlySet<string>,
+): Promise<void> {
+  if (nodes.size === 0) return
+  const oldNodes = (await client.call('status'))
+    .filter((status) => nodes.has(status.id) && status.release === undefined)
+    .map(({ id }) => id)
+  if (oldNodes.length === 0) return
+  const { keys } = await localOrMemberKeys(admin, localKeys())()
+  if (keys.length === 0)
+    throw new AriesError(
+      'ARIES_E_UNAUTHORIZED',
+      'nothing was restarted, because the upgrade from 0.9.0 needs the cluster key to check the pushed release; set ARIES_CLUSTER_KEY, or run the command as a user who can read the key',
+    )
+  const { checkUpgrade } = await (await releasesCode()).upgradeCheck()
+  await checkUpgrade({ admin, keys }, release, oldNodes)
 }
 
 async function leftDrained(client: AdminClient, cluster: ClusterInfo): Promise<string[]> {

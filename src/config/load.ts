@@ -92,7 +92,7 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
   const { machine } = options
   const dataPath: DataPath = machine?.dataPath ?? ((path) => resolve(folder, path))
   if (machine) document.keysFolder = machine.keysFolder
-  removeRetiredSettings(document, options)
+  const upgradeNotes = removeRetiredSettings(document, options)
   const valid = validate(configSchema, document)
   const named = document.setting('map')
   const mapFile = resolve(
@@ -181,6 +181,7 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
     secretVariables: [...secretVariablesOf(document), ...(machine?.secretVariables ?? [])],
     file: configFile,
     fingerprint: document.fingerprint,
+    ...(upgradeNotes.length > 0 && { upgradeNotes }),
     mapFile,
     ...(standalone && { isStandalone: true }),
     userFiles: [...userFiles.fingerprints.keys()],

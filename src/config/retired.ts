@@ -4,7 +4,7 @@
  */
 import type { ConfigDocument } from './document.ts'
 import { valueAt } from './issues.ts'
-import type { KeyPath } from './text/problems.ts'
+import { formatPath, type KeyPath } from './text/problems.ts'
 
 type RetiredSetting = {
   /** `*` stands for each name of a section. */
@@ -28,14 +28,14 @@ const RETIRED_SETTINGS: readonly RetiredSetting[] = [
   {
     path: ['edition'],
     harmlessValue: '2',
-    behaviour: 'the defaults are those of `edition: 2`',
+    behaviour: 'Aries has one set of defaults',
     step: 'follow the upgrade steps of 0.10.0 in CHANGELOG.md, and remove the setting',
   },
   {
     path: ['push', 'workingDirectory'],
     harmlessValue: 'release',
     behaviour: 'tasks and workers work in their release, which is read-only',
-    step: 'list the folders that they write to in `push.linkedFolders`, move the files there as CHANGELOG.md says for 0.10.0, and remove the setting',
+    step: 'list the folders that they write to in `push.linkedFolders` (upgrade step 1 of 0.10.0 in CHANGELOG.md), and remove the setting',
   },
   {
     path: ['push', 'rollout'],
@@ -51,20 +51,15 @@ const RETIRED_SETTINGS: readonly RetiredSetting[] = [
   },
 ]
 
-/** A retired setting that asks for something that Aries does not do. */
-export interface UnmetSetting extends Pick<RetiredSetting, 'behaviour' | 'step'> {
-  readonly path: KeyPath
-}
-
 /**
- * Takes the retired settings out of a document, so that the schema does not meet them. Unless the document is of a
- * stored release, each of those returned is also added to its problems.
+ * Takes the retired settings out of a document, so that the schema does not meet them. One that asks for something
+ * that Aries does not do is a problem of the document. For a stored release, a note on it is returned instead.
  */
 export function removeRetiredSettings(
   document: ConfigDocument,
   { isStored = false } = {},
-): UnmetSetting[] {
-  const unmet: UnmetSetting[] = []
+): string[] {
+  const notes: string[] = []
   for (const setting of RETIRED_SETTINGS) {
     const { behaviour, step } = setting
     for (const path of pathsIn(document.data, setting.path)) {
@@ -74,13 +69,14 @@ export function removeRetiredSettings(
       const isHarmless =
         'harmlessValue' in setting && (value === setting.harmlessValue || value.includes('${'))
       if (!isHarmless) {
-        unmet.push({ path, behaviour, step })
-        if (!isStored) document.add(path, `is retired, and ${behaviour}; ${step}`)
+        const words = `${'retiredValue' in setting ? `\`${value}\` ` : ''}is retired, and ${behaviour}; ${step}`
+        if (isStored) notes.push(`${formatPath(path)}: ${words}`)
+        else document.add(path, words)
       }
       document.remove(path)
     }
   }
-  return unmet
+  return notes
 }
 
 /** The paths of `data` that fit the pattern. */

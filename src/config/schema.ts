@@ -218,6 +218,10 @@ export interface Config
   readonly codeRelease?: string
   /** With `release`. It belongs to `codeRelease`. */
   readonly codeStart?: CodeStart
+  /** With `release`: where that stored release asks for a behaviour that Aries does not have. */
+  readonly upgradeNotes?: readonly string[]
+  /** With `release`: an earlier Aries has run its tasks and workers in the directory of the member. */
+  readonly hasLostDirectory?: boolean
   /** With `release`. */
   readonly pushedFiles?: PushedFiles
   /** With `release`: the machine's own configuration and cluster file. */

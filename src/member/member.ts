@@ -169,6 +169,7 @@ export class Member<Driver extends GossipDriver = GossipDriver> {
     const all = [
       this.refusal,
       this.releases?.note,
+      ...(config.upgradeNotes ?? []),
       restartNote(role, id, this.started, config),
       ...notes,
       ...this.sickWatch.notes(),
@@ -185,6 +186,7 @@ export class Member<Driver extends GossipDriver = GossipDriver> {
       ready,
       notes: all.filter((note) => typeof note === 'string'),
       mapEpoch: config.map.epoch,
+      release: config.release ?? null,
       ...own,
       ...(limits.length > 0 && { limits }),
       links: isLocal ? 'local' : tokens.tlsKey ? 'encrypted' : 'plain',

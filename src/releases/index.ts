@@ -3,4 +3,5 @@
  * explains the design. Commands and members each load only their own half.
  */
 export const commands = () => import('./command/commands.ts')
+export const upgradeCheck = () => import('./command/upgrade-check.ts')
 export const machine = () => import('./machine/start.ts')

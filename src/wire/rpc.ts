@@ -435,6 +435,8 @@ export interface NodeStatusInfo {
   /** A front that has just started: it serves, but is not ready yet. That is no problem, so it has no note. */
   readonly isWarmingUp?: boolean
   readonly mapEpoch: number
+  /** The pushed release that it serves. Null: it serves none. Absent: it runs 0.9.0. */
+  readonly release?: string | null
   /** Recent rate of task requests and worker turns; absent for a front. */
   readonly requestsPerSecond?: number
   /** The generation of a deploy that has nothing left to do on this node but to wait for running work. */

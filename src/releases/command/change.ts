@@ -410,6 +410,8 @@ export class Change {
     const risks = [
       losses.length > 0 &&
         `This removes ${losses.join(', ')}, which had traffic in the last 15 minutes.`,
+      all.some(({ hasLostDirectory }) => hasLostDirectory) &&
+        'Outside its linked folders, the tasks and workers of this release will not find the files that they have written to their working directory, and cannot keep new files.',
       // A firewall may admit only the nodes, so this is no objection.
       all.every(({ storeProblem }) => storeProblem) &&
         `The fronts cannot open the store (${all[0]!.storeProblem}). If the new nodes cannot open it either, all later pushes fail, because a push needs the store.`,

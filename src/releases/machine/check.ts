@@ -108,6 +108,7 @@ async function examine(check: Check): Promise<Checked> {
     ...changes,
     losses: [...changes.losses, ...(await lostFiles(serving, config))],
     storeProblem: getsFirstNodes ? await storeProblemOf(config, check.log) : undefined,
+    hasLostDirectory: check.isRollback && config.hasLostDirectory,
     warnings,
     restartNote: serving && restartNote(role, id, serving.member.started, config),
     epochs: { pushed: pushed?.map.epoch, active: active.map.epoch },

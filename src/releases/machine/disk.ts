@@ -24,6 +24,8 @@ import { makeRoom, objectOf, readJson, remove, unless } from './room.ts'
 export interface Summary extends Omit<Manifest, 'entries'> {
   readonly codeHash: string
   readonly addOnProblem?: string | undefined
+  /** Absent in stored data of 0.7.0 to 0.9.0, whose configuration has chosen the working directory. */
+  readonly worksInRelease?: true
 }
 
 /** A commit of the store waits for all that is being flushed to its disk, so the files are flushed in small parts. */
@@ -144,6 +146,7 @@ export class Draft {
       ...paths,
       codeHash: codeHashOf(manifest),
       addOnProblem: addOnProblem(this.#draft, entries),
+      worksInRelease: true,
     }
     fs.writeFileSync(`${this.#draft}.summary`, JSON.stringify(summary))
     const folders = [this.#draft, ...entries.filter(([, kind]) => kind === 'folder').map(inDraft)]

@@ -20,6 +20,7 @@ import type { NodeCode } from '../../member/release-follower.ts'
 import type { Choice } from '../shared/ledger.ts'
 import type { ReleaseFolder } from './folder.ts'
 import { routeTermsOf } from './route-terms.ts'
+import { hasLostDirectory } from './stored-release.ts'
 
 const OWN_SETTINGS = {
   releases: true,
@@ -32,6 +33,9 @@ const OWN_SETTINGS = {
 } as const
 /** Without a cluster file, these sections have the ports of the one front. */
 const WITH_PORTS = { admin: true, gossip: true } as const
+
+const LOST_DIRECTORY =
+  'its tasks and workers work in the release, which is read-only, but it was pushed for the directory of the member; list the folders that they write to in `push.linkedFolders`, and push a new release (upgrade step 1 of 0.10.0 in CHANGELOG.md)'
 
 export interface MachineSource {
   readonly file: string
@@ -152,7 +156,8 @@ export async function loadRelease(
   options: LoadOptions = {},
 ): Promise<Config> {
   const root = folder.pathOf(release)
-  const { config: path } = await folder.summaryOf(release)
+  const summary = await folder.summaryOf(release)
+  const { config: path } = summary
   // From the root, `..` leads nowhere, so no relative path leaves the folder of the machine.
   const dataPath = (data: string): string =>
     isAbsolute(data)
@@ -181,8 +186,15 @@ export async function loadRelease(
   const folders = config.jobs.folders.map((each) =>
     (each + sep).startsWith(root + sep) ? folder.current + each.slice(root.length) : each,
   )
+  const isMoved = await hasLostDirectory(summary, config.file)
+  const upgradeNotes = [...(config.upgradeNotes ?? []), ...(isMoved ? [LOST_DIRECTORY] : [])].map(
+    (note) => `release ${release}: ${note}`,
+  )
+  options.warnings?.push(...upgradeNotes)
   return {
     ...config,
+    upgradeNotes,
+    ...(isMoved && { hasLostDirectory: true }),
     release,
     codeRelease: release,
     codeStart: { cwd: root, nodeEnv },

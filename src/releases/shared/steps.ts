@@ -73,6 +73,8 @@ export interface Findings {
   readonly losses: readonly string[]
   /** Why a front cannot open the store of a release that brings the cluster its first nodes. */
   readonly storeProblem: string | undefined
+  /** The release is stored data of 0.7.0 to 0.9.0, and its tasks and workers have had another working directory. */
+  readonly hasLostDirectory?: boolean | undefined
   readonly warnings: readonly string[]
   readonly restartNote: string | undefined
   /** Of the release's cluster file, and of the one that the member has. */
