@@ -40,7 +40,6 @@ function start(checkout: string | undefined): Promise<TestCluster> {
     nodes: 1,
     ...(checkout !== undefined && { checkout }),
     config: {
-      edition: 2,
       routes: [{ path: '/application/:key', worker }],
       classes: { application: { isolation: 'process', sleepAfterMs: 0 } },
     },

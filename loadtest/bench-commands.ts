@@ -99,7 +99,6 @@ function startOthers({ fleet, host, machines }: Site, servers: Servers) {
       fronts: [{ id: 'f1', host: '127.0.0.1', gossip: 7110, admin: 7310 }],
     }),
     'aries.yaml': stringify({
-      edition: 2,
       front: FRONT,
       listeners: [{ http: `${host}:${PORTS['Aries, upstreams']}` }],
       routes: servers.map(([name, addresses]) => ({

@@ -150,7 +150,7 @@ async function measureRound(options: Options, faults: string[]): Promise<Row[]> 
     heuristics: 'all',
     spareHosts: true,
     nodes: 2,
-    config: { edition: 2, classes: { documents: { isolation: 'process', lifecycle } } },
+    config: { classes: { documents: { isolation: 'process', lifecycle } } },
     routes: [{ path: '/*', worker: join(folder, 'documents.js'), key: 'all' }],
     env: () => ({ DOCUMENTS_FILE: join(folder, 'documents.db'), SAVE_MS: String(saveMs) }),
   })

@@ -1,6 +1,6 @@
 /**
  * `npm run bench -- long-answers`: streams long answers from a task, workers, Durable Objects and Express applications
- * (`loadtest/long-answers`) through a deploy, a drain and a rolling restart, each in a new cluster of edition 2. Exits
+ * (`loadtest/long-answers`) through a deploy, a drain and a rolling restart, each in a new cluster. Exits
  * with 1 if an answer was not whole, or a short request failed or took a second.
  */
 import { cpSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
@@ -120,7 +120,7 @@ async function withScene(
     heuristics: 'all',
     spareHosts: true,
     nodes: NODES.length,
-    config: { edition: 2, cloudflare: folder, classes: { application: { isolation: 'process' } } },
+    config: { cloudflare: folder, classes: { application: { isolation: 'process' } } },
     routes: [
       { path: '/task/*', task: join(folder, 'task.js') },
       { path: '/worker/:key', worker: join(folder, 'worker.js') },

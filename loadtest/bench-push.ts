@@ -167,7 +167,7 @@ async function playWrong(
   store: string,
   names: readonly string[],
 ): Promise<WrongRow[]> {
-  writeRightRelease(fleet, names, `edition: 2\n${HEAD}`)
+  writeRightRelease(fleet, names, HEAD)
   await start(fleet, store)
   await sleep(PAUSE_MS)
   const rows: WrongRow[] = []

@@ -58,7 +58,6 @@ export async function rebootFront({ answers, seconds, network = [] }: Options): 
     hasNode: true,
     virtualAddresses: [address],
     config: {
-      edition: 2,
       gossip: { preset: 'lan' },
       front: { passOn: true },
       routes: [

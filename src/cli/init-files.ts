@@ -36,8 +36,7 @@ export const SHARED_FILES: Readonly<Record<string, string>> = {
 }
 
 export const PROJECT_FILES: Readonly<Record<string, string>> = {
-  'config/aries.yaml': `edition: 2
-store: sqlite:../data/aries.db
+  'config/aries.yaml': `store: sqlite:../data/aries.db
 encryption: required
 host: { processes: auto }
 deploy: { trialMs: 1m }
@@ -89,8 +88,7 @@ test('clients receive each visit', async () => {
 
 /** For a folder with a project file. The store is the one that `aries dev` used without a configuration. */
 export const CLUSTER_FILES: Readonly<Record<string, string>> = {
-  'config/aries.yaml': `edition: 2
-${PROJECT_SETTING}: ..
+  'config/aries.yaml': `${PROJECT_SETTING}: ..
 store: sqlite:../.aries/aries.db
 host: { processes: auto }
 deploy: { trialMs: 1m }
@@ -104,8 +102,7 @@ listeners:
 export function commandFiles(command: string): Readonly<Record<string, string>> {
   const isPlain = /^[a-z.]\S*( [\w$./=-]+)+$/i.test(command) && !/[:#]/.test(command)
   return {
-    'config/aries.yaml': `edition: 2
-store: sqlite:../.aries/aries.db
+    'config/aries.yaml': `store: sqlite:../.aries/aries.db
 encryption: required
 deploy: { trialMs: 1m }
 listeners:

@@ -29,7 +29,6 @@ t.test('two fronts with two addresses', { skip: whyNoVirtualIps() }, async (t) =
     hasNode: true,
     virtualAddresses: ADDRESSES,
     config: {
-      edition: 2,
       gossip: { preset: 'local' },
       front: { ...FRONT, ...HANDOVER },
       routes: [{ path: '/answer', upstreams: [`http://${SWITCH_ADDRESS}:${PORTS.upstream}`] }],

@@ -52,7 +52,6 @@ t.teardown(async () => {
 
 const FILES = {
   'etc/aries/aries.yaml': JSON.stringify({
-    edition: 2,
     key: KEY,
     gossip: { preset: 'lan' },
     front: { passOn: true, shards: 1 },

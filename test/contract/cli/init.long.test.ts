@@ -48,7 +48,6 @@ t.test('the project passes its test and serves', async (t) => {
   t.match(stdout, "  cd 'My Visits'\n  npm install\n  node --test\n  npx aries dev ")
   const folder = join(cwd, 'My Visits')
   t.strictSame(filesIn(folder), FILES)
-  t.match(read(folder, 'config/aries.yaml'), /^edition: 2$/m)
   t.match(JSON.parse(read(folder, 'package.json')), {
     name: 'my-visits',
     dependencies: { aries: `file:${ROOT.replace(/\/$/, '')}` },
@@ -117,7 +116,6 @@ t.test('a project for Cloudflare Workers gets the configuration of a cluster', a
     /\S+aries\.db/.exec((await aries(['adopt-store', '--config', file], { cwd })).stderr)?.[0]
   t.match(await storeOf('wrangler.jsonc'), (await storeOf('config/aries.yaml')) ?? 'a store')
   t.match(read(cwd, 'config/cluster.yaml'), /^cluster: dev$/m)
-  t.match(read(cwd, 'config/aries.yaml'), /^edition: 2$/m)
 })
 
 t.test('a file where the folder should be', async (t) => {

@@ -28,7 +28,7 @@ const cluster = await TestCluster.start({
   nodes: 2,
   env: (id) => ({ CODE: join(folder, id === 'n2' ? id : 'n1') }),
   routes: [{ path: '/app', worker: `$\{CODE}/app.mts`, key: 'all' }],
-  config: { edition: 2, classes: { app: { isolation: 'process' } } },
+  config: { classes: { app: { isolation: 'process' } } },
 })
 t.teardown(() => cluster.stop())
 

@@ -16,7 +16,7 @@ const cluster = await TestCluster.start({
     { path: '/app', worker: APP, key: 'all' },
     { path: '/embedded', worker: `${folder}/embedded.mjs`, key: 'all' },
   ],
-  config: { edition: 2, classes: { embedded: { lifecycle: 'embedded' } } },
+  config: { classes: { embedded: { lifecycle: 'embedded' } } },
 })
 t.teardown(() => cluster.stop())
 

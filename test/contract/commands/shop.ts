@@ -89,7 +89,6 @@ nodes:
     this.fleet.write({
       'config/aries.yaml': stringify(
         withHeuristics('none', {
-          edition: 2,
           store: `sqlite:${this.fleet.root}/aries.db`,
           gossip: { preset: 'lan' },
           front: { shards: 2, shedLagMs: '1m', connectTimeoutMs: '1m' },

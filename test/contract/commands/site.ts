@@ -96,7 +96,6 @@ export class Site {
   configure(settings: Record<string, unknown>, heuristics: 'none' | 'all' = 'none'): void {
     const { host, username, pathname } = new URL(this.#store)
     const all = {
-      edition: 2,
       // A release must not have the password, so the machines replace this setting.
       store: `postgres://${username}@${host}${pathname}`,
       gossip: { preset: 'lan' },

@@ -14,7 +14,7 @@ push: { workingDirectory: release, rollout: "\${ROLLOUT:-parallel}", missingFile
 `
   for (const args of [['check'], ['push', '--dry-run']]) {
     const { code, stdout, stderr } = await run(t, args, settings, { EDITION: '2' })
-    t.equal(code, 0, args[0])
+    t.equal(code, 0, args.join(' '))
     t.notMatch(stdout + stderr, 'retired')
   }
 })
@@ -28,7 +28,7 @@ push:
 `
   for (const args of [['check'], ['front', '--id', 'f1'], ['push', '--dry-run']]) {
     const { code, stderr } = await run(t, args, settings)
-    t.not(code, 0, args[0])
+    t.not(code, 0, args.join(' '))
     t.match(stderr, /aries.yaml:1:.*edition: is retired.*upgrade steps of 0.10.0/)
     t.match(stderr, /aries.yaml:3:.*push.workingDirectory: is retired.*push.linkedFolders/)
     t.match(stderr, /aries.yaml:4:.*push.rollout: is retired.*push with a trial/)

@@ -24,7 +24,6 @@ t.test('three fronts behind NAT and strict firewalls', { skip }, async (t) => {
     hasNode: true,
     virtualAddresses: ADDRESSES.map((address) => ({ address, failback: false })),
     config: {
-      edition: 2,
       gossip: { preset: 'lan' },
       front: { passOn: true, moveTls: true, handoverSpreadMs: 500 },
       routes: [HELD_ROUTE],

@@ -8,7 +8,7 @@ import { until } from '../../helpers/until.ts'
 const app = await ScriptedCluster.start(t, {
   workers: { room: Scripted },
   tasks: ['job'],
-  config: { edition: 2, front: { drainTimeoutMs: 200, handoverTimeoutMs: 200 } },
+  config: { front: { drainTimeoutMs: 200, handoverTimeoutMs: 200 } },
 })
 const { cluster } = app
 const env = { ARIES_ADMIN: cluster.adminAddress }

@@ -64,9 +64,9 @@ for (const [event, flags] of [
   ['restart and stop', []],
   ['restart and stop', ['--supervise']],
 ] as const) {
-  t.test(`in edition 2, running responses outlast a ${event} ${flags.join()}`, async (t) => {
+  t.test(`running responses outlast a ${event} ${flags.join()}`, async (t) => {
     const limits = event === 'restart and stop' ? { handoverTimeoutMs: 600_000 } : {}
-    const settings = { edition: 2, front: { ...SHORT_LIMITS, ...limits } }
+    const settings = { front: { ...SHORT_LIMITS, ...limits } }
     const { front, held, replace, endAll } = await started(t, settings, { flags })
     writeFileSync(join(front.dir, 'large.bin'), Buffer.alloc(FILE_BYTES))
     const file = await open(front.url, '/files/large.bin')
@@ -140,7 +140,7 @@ for (const [name, settings, limit] of [
 t.test('only eight replaced processes keep their responses', async (t) => {
   // The first downloads are silent during all nine restarts.
   const limits = { ...SHORT_LIMITS, bodyIdleTimeoutMs: 600_000 }
-  const { front, replace, endAll } = await started(t, { edition: 2, front: limits })
+  const { front, replace, endAll } = await started(t, { front: limits })
   const outcomes: Promise<string>[] = []
   for (let i = 0; i < 9; i++) {
     outcomes.push(outcomeOf(await open(front.url, '/download')))
@@ -154,7 +154,7 @@ t.test('only eight replaced processes keep their responses', async (t) => {
 })
 
 t.test('a response does not delay the new start of a front that has crashed', async (t) => {
-  const { front, replace } = await started(t, { edition: 2 }, { flags: [] })
+  const { front, replace } = await started(t, {}, { flags: [] })
   const outcome = outcomeOf(await open(front.url, '/download'))
   await replace()
   process.kill((await front.status()).pid, 'SIGKILL')
@@ -176,8 +176,8 @@ t.test('a response outlasts its route, its upstream and its listener', async (t)
   t.same(await Promise.all(running.map(outcomeOf)), ['begin, end', 'begin, end'])
 })
 
-t.test('in edition 2, a stopping front serves a request that was on its way', async (t) => {
-  const { front } = await started(t, { edition: 2, front: { drainTimeoutMs: 600_000 } })
+t.test('a stopping front serves a request that was on its way', async (t) => {
+  const { front } = await started(t, { front: { drainTimeoutMs: 600_000 } })
   const [busy, idle] = [await dial(t, front.port), await dial(t, front.port)]
   await Promise.all([busy.get('/hello'), idle.get('/hello')])
   const stopped = front.stop()

@@ -95,16 +95,6 @@ await step(
   },
 )
 
-await step('a push names the edition, and the defaults that follow from it', async (t) => {
-  fleet.write({ 'config/aries.yaml': `edition: 2\n${config('one')}` })
-  const { code, stdout, stderr } = await fleet.aries('push', '--trial', '0')
-  t.equal(code, 0)
-  t.match(stderr, 'settings changed: edition, finishTimeoutMs, push\n')
-  t.notMatch(stdout + stderr, 'restart')
-  write('one')
-  await fleet.push()
-})
-
 await step('releases need the cluster key, also from loopback', async (t) => {
   const headers = { 'content-type': 'application/x-aries-release' }
   for (const more of [{}, { authorization: `Basic ${btoa(`a:${PASSWORD}`)}` }]) {

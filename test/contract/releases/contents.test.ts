@@ -5,7 +5,7 @@ import { aries } from '../../helpers/aries.ts'
 import { type Files, writeFiles } from '../../helpers/write-files.ts'
 
 const KEY = 'the key of a cluster that gets no push'
-const CONFIG = { 'config/aries.yaml': 'edition: 2\nlisteners: [{ http: 127.0.0.1:1 }]\n' }
+const CONFIG = { 'config/aries.yaml': 'listeners: [{ http: 127.0.0.1:1 }]\n' }
 const PEM = ['BEGIN', 'END'].map((word) => `-----${word} PRIVATE KEY-----\r\n`).join('AAAA\r\n')
 const VARIABLE = `ARIES_CLUSTER_KEY=${'a'.repeat(43)}=`
 
@@ -134,8 +134,9 @@ t.test(
       `.bin/unused ${needed.replace('peer', 'peer typescript')} unused`,
       'with a computed name, only the optional add-on stays out',
     )
-    writeFiles(folder, { 'config/aries.yaml': 'listeners: [{ http: 127.0.0.1:1 }]' })
-    t.ok((await packagesOf(folder)).includes('@native/darwin'), 'without an edition, all travel')
+    const settings = `${CONFIG['config/aries.yaml']}push: { sparePackages: travel }`
+    writeFiles(folder, { 'config/aries.yaml': settings })
+    t.ok((await packagesOf(folder)).includes('@native/darwin'), 'the setting lets all travel')
   },
 )
 

@@ -19,7 +19,7 @@ const SITE = { path: '/*', files: '../dist' }
 function configure(routes: readonly object[] = [SITE], settings: object = {}): void {
   const listeners = [{ http: `127.0.0.1:${web}` }]
   const front = { shards: 1, shedLagMs: '1m' }
-  const config = { edition: 2, gossip: { preset: 'lan' }, front, listeners, routes, ...settings }
+  const config = { gossip: { preset: 'lan' }, front, listeners, routes, ...settings }
   fleet.write({ 'config/aries.yaml': JSON.stringify(config) })
 }
 

@@ -19,7 +19,7 @@ fronts:
   - { id: f2, host: 127.0.0.1, gossip: ${ports[2]}, admin: ${ports[3]} }
 nodes: [{ id: n1, host: 127.0.0.1, gossip: ${ports[4]}, admin: ${ports[5]}, data: ${ports[6]} }]
 `
-const LINKED = { edition: 2, push: { linkedFolders: ['./uploads/', 'dist/images'] } }
+const LINKED = { push: { linkedFolders: ['./uploads/', 'dist/images'] } }
 
 function configure(settings: object, routes = ''): void {
   const text = `${stringify({ log: { level: 'info' }, ...settings })}
@@ -64,8 +64,8 @@ async function step(name: string, run: (t: Test) => Promise<void>): Promise<void
 fleet.write({
   'config/cluster.yaml': CLUSTER,
   'package.json': '{"type":"module"}',
-  'app.js': `import { existsSync, readFileSync, writeFileSync } from 'node:fs'
-const page = existsSync('views') ? readFileSync('views/page.txt', 'utf8') : 'no views'
+  'app.js': `import { readFileSync, writeFileSync } from 'node:fs'
+const page = readFileSync('views/page.txt', 'utf8')
 export function respond(request) {
   const file = new URL(request.url).searchParams.get('write')
   if (file) writeFileSync(file, 'written')
@@ -106,18 +106,18 @@ const NOT_HASHED = [
   'assets/page-B4f1aZ0c.html',
 ]
 
-await step('without an edition, code and files are as in 0.7.0', async (t) => {
-  configure({})
+await step('with `keepAssetsMs: 0`, deleted assets are gone at once', async (t) => {
+  configure({ push: { keepAssetsMs: 0, nodeEnv: 'test' } })
   build('zero', ['assets/index-Zz00aZ0c.js'])
   await fleet.push()
   build('one', [...HASHED, ...NOT_HASHED])
   await fleet.push()
-  t.same(await fromCode(), ['no views, ', 'no views, '])
+  t.same(await fromCode(), ['one, test', 'one, test'])
   t.same(await onBoth('/assets/index-Zz00aZ0c.js'), ['404', '404'])
 })
 
-await step('in edition 2, code works in its release, also if only that line is new', async (t) => {
-  configure({ edition: 2 })
+await step('code works in its release, and gets `NODE_ENV` also if only that is new', async (t) => {
+  configure({})
   await fleet.push()
   t.same(await fromCode(), ['one, production', 'one, production'])
   t.equal(await get(web1, '/assets/index-Zz00aZ0c.js'), '404', 'what was gone does not return')
@@ -133,7 +133,7 @@ await step('a linked folder cannot be a place of Aries', async (t) => {
     ['data/aries.db', /f1, f2, n1: .*aries.db is the place of the store/],
     ['other', /f2: .*other is the place of the releases/],
   ] as const) {
-    configure({ edition: 2, push: { linkedFolders: [folder] } })
+    configure({ push: { linkedFolders: [folder] } })
     t.match(await fleet.aries('push', '--trial', '0'), { code: 1, stderr }, folder)
   }
   t.notOk(existsSync(fleet.pathOn('b', 'data/aries.db')), 'a refused folder is not made')
@@ -200,27 +200,15 @@ await step('after a rollback, a later date gets the file', async (t) => {
 await step('a push without the build asks, and old assets end in time', async (t) => {
   const stop = watch(web1, ['/'])
   rmSync(join(fleet.project, 'dist'), { recursive: true })
-  configure({ edition: 2 })
+  configure({})
   const question = /This removes the files of the route .*\/\*, which had traffic/
   t.match(await fleet.aries('push', '--trial', '0'), { code: 2, stderr: question })
   fleet.write({ 'dist/.gitkeep': '' })
-  configure({ edition: 2, push: { linkedFolders: ['dist/media/images'] } })
+  configure({ push: { linkedFolders: ['dist/media/images'] } })
   t.match(await fleet.aries('push', '--trial', '0'), { code: 2, stderr: question }, 'it is empty')
   t.same(await stop(), ['two'])
-  configure({ edition: 2, push: { missingFiles: 'warn', keepAssetsMs: 1, nodeEnv: 'staging' } })
-  t.match(await fleet.aries('push', '--trial', '0'), {
-    code: 0,
-    stderr: 'warning: this removes the files of the route',
-  })
+  configure({ push: { keepAssetsMs: 1, nodeEnv: 'staging' } })
+  await fleet.push('--yes')
   t.same(await onBoth('/assets/index-Dk29xQ7b.js'), ['404', '404'])
   t.same(await fromCode(), ['three, staging', 'three, staging'])
-})
-
-await step('settings take the defaults of the edition back', async (t) => {
-  configure({
-    edition: 2,
-    push: { workingDirectory: 'member', rollout: 'serial', sparePackages: 'travel' },
-  })
-  await fleet.push()
-  t.same(await fromCode(), ['no views, production', 'no views, production'])
 })

@@ -21,7 +21,6 @@ fronts: [{ id: f1, host: 127.0.0.1, gossip: ${ports[0]}, admin: ${front} }]
 nodes: [{ id: n1, host: 127.0.0.1, gossip: ${ports[1]}, data: ${ports[2]}, admin: ${node} }]
 `
   const common = withHeuristics('none', {
-    edition: 2,
     store: `sqlite:${join(fleet.root, 'aries.db')}`,
     gossip: { preset: 'lan' },
     front: { shards: 1, shedLagMs: '1m', ownerTimeoutMs: '1m', connectTimeoutMs: '1m' },

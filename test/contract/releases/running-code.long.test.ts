@@ -52,7 +52,6 @@ async function whileCodeWaits<T>(start: () => Promise<T>, act: () => Promise<voi
 function configure(comment: string): void {
   fleet.write({
     'config/aries.yaml': `# ${comment}
-edition: 2
 store: sqlite:${fleet.root}/aries.db
 gossip: { preset: lan }
 front: { shards: 1, shedLagMs: 1m, ownerTimeoutMs: 1m, connectTimeoutMs: 1m }

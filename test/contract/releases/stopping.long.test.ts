@@ -83,7 +83,6 @@ routes: [{ path: /*, task: ../name.js }]`
 
 t.test('members that stop during a push count as away', async (t) => {
   const config = ({ root }: Fleet) => `store: sqlite:${join(root, 'aries.db')}
-push: { rollout: parallel }
 host: { spare: false, leaseMs: 10s }
 pool: { threads: 1 }
 routes: [{ path: /*, task: ../name.js }]`

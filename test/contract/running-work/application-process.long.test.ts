@@ -130,7 +130,6 @@ const app = await ScriptedCluster.start(t, {
       writeFileSync(join(folder, `${name}-server.mjs`), serverOf(first))
   },
   config: {
-    edition: 2,
     schedules,
     classes: {
       site: own,

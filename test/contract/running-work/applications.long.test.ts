@@ -66,7 +66,6 @@ const app = await ScriptedCluster.start(t, {
     for (const name of names) writeFileSync(join(folder, `${name}-server.mjs`), serverOf(name))
   },
   config: {
-    edition: 2,
     classes: {
       site: own,
       plain: own,

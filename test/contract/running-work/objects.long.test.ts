@@ -37,7 +37,7 @@ export default { fetch: (request, env) => env.CHAT.getByName('one').fetch(reques
 t.test('a Durable Object finishes its responses', async (t) => {
   const wrangler = { ...objects('Chat'), compatibility_flags: ['nodejs_compat'] }
   const project = { wrangler, files: { 'index.ts': INDEX } }
-  const cluster = await startProject(t, project, { config: { edition: 2 } })
+  const cluster = await startProject(t, project)
   const open = (gate: string): void => writeFileSync(join(gates, gate), '')
   const early = await begin(`${cluster.url}/early?saves`)
   const events = await begin(`${cluster.url}/never`, 'GET')

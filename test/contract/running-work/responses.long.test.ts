@@ -28,12 +28,12 @@ function answerOf(remote: Remote<unknown>, gate: string, method?: string) {
   return begin(answerUrl(remote, gate), method)
 }
 
-t.test('in edition 2', async (t) => {
+t.test('with the default time limit', async (t) => {
   const app = await ScriptedCluster.start(t, {
     nodes: 2,
     workers: { chat: Scripted, gateway: Interleaving },
     tasks: ['export', 'feed'],
-    config: { edition: 2, move: { concurrency: 1 } },
+    config: { move: { concurrency: 1 } },
   })
   const { cluster } = app
 

@@ -16,8 +16,7 @@ epoch: 1
 fronts: [{ id: f1, host: 127.0.0.1, gossip: ${ports[2]}, admin: ${ports[0]} }]
 nodes: [{ id: n1, host: 127.0.0.1, gossip: ${ports[3]}, data: ${ports[4]}, admin: ${ports[1]} }]
 `
-const configOf = (stopTimeoutMs: string): string => `edition: 2
-finishTimeoutMs: 1h
+const configOf = (stopTimeoutMs: string): string => `finishTimeoutMs: 1h
 store: sqlite:${join(fleet.root, 'aries.db')}
 gossip: { preset: lan }
 front: { shards: 1, shedLagMs: 1m, ownerTimeoutMs: 1m, connectTimeoutMs: 1m }
