@@ -213,8 +213,8 @@ async function measure(
 
 await runBenchmark<Options>({
   options: [
-    new Option('--lifecycle <order>', 'of the class; the others are controls, and may lose edits')
-      .choices(['stop-first', 'start-first', 'embedded'])
+    new Option('--lifecycle <order>', 'of the class; start-first is a control, and may lose edits')
+      .choices(['stop-first', 'start-first'])
       .default('stop-first'),
     countOption('--deploys <n>', 'deploys of changed code', 10),
     countOption('--clients <n>', 'clients that stay, and reconnect after each deploy', 5),

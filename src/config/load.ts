@@ -17,7 +17,7 @@ import { checkMap } from './map.ts'
 import { foreignPathHint } from './paths.ts'
 import { PROJECT_SETTING } from './project.ts'
 import { removeRetiredSettings } from './retired.ts'
-import { checkRoutes } from './route-checks.ts'
+import { checkRoutes, classesWithFixedKey } from './route-checks.ts'
 import { type ListenerTls, nodeKeyOf, tlsOf } from './routes.ts'
 import { DEV, STDOUT } from './running.ts'
 import { checkSchedules, schedulesByClass, schedulesIn } from './schedules.ts'
@@ -210,9 +210,10 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
     schedules: resolveSchedules(parsed.schedules, folder),
     classes: resolveClasses(
       routes.classes,
-      { ...parsed.host, lifecycle: 'start-first' },
+      parsed.host,
       parsed.classes,
       schedulesByClass(parsed.schedules, added?.schedules),
+      classesWithFixedKey(routes.routes),
     ),
   }
 }

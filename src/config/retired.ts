@@ -49,6 +49,13 @@ const RETIRED_SETTINGS: readonly RetiredSetting[] = [
     behaviour: 'a push asks before it takes the files of a busy route away',
     step: 'remove the setting, and push with `--yes` where nobody can answer',
   },
+  {
+    path: ['classes', '*', 'lifecycle'],
+    retiredValue: 'embedded',
+    behaviour:
+      'an application restarts in the default order, and gets SIGTERM if it has its own process',
+    step: 'remove the setting, or choose `start-first` or `stop-first`',
+  },
 ]
 
 /**

@@ -22,7 +22,7 @@ import { classSchema } from './schema/classes.ts'
 import { listenerSchema } from './schema/listeners.ts'
 import type { ModuleName, Route } from './schema.ts'
 import { singleRoutes } from './single-routes.ts'
-import { isRegexPath, namesIn } from './text/key-parts.ts'
+import { isRegexPath, keyParts, namesIn } from './text/key-parts.ts'
 import { formatFile, type KeyPath } from './text/problems.ts'
 import { normalUpstream } from './upstream-names.ts'
 import type { UserFiles } from './user-files.ts'
@@ -109,6 +109,21 @@ export async function checkRoutes(
       )
   }
   return { routes, tasks: modules.tasks, classes: modules.classes }
+}
+
+/** The classes that have a route, and no route that takes a part of the key from the path. */
+export function classesWithFixedKey(routes: readonly Route[]): Set<ModuleName> {
+  const fixed = new Set<ModuleName>()
+  const variable = new Set<ModuleName>()
+  for (const route of routes) {
+    if (!('worker' in route)) continue
+    const isFixed = keyParts(route.key ?? ':key', route.path).every(
+      (part) => typeof part === 'string',
+    )
+    const classes = isFixed ? fixed : variable
+    classes.add(moduleName(route.worker))
+  }
+  return fixed.difference(variable)
 }
 
 /** Checks what the route at `path` requires of its upstreams. */

@@ -429,9 +429,7 @@ export class Host {
       this.#classes.load(id.class).then(() => this.applications.prepare(id)),
     /** The loaded classes whose workers a move restarts. */
     applications: () =>
-      [...this.#classes.configs.keys()].filter(
-        (name) => applicationOf(this.#classes.loaded(name))?.isManaged,
-      ),
+      [...this.#classes.configs.keys()].filter((name) => applicationOf(this.#classes.loaded(name))),
     /**
      * A move is about to bring the worker here to test new code. Resolves when its `start` has succeeded. After an error
      * the worker stays paused until it moves or is released. `schema`: that of the code that it runs until then.

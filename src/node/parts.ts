@@ -384,7 +384,8 @@ export function nodeParts(
   })
   const staysAwake = (name: string): boolean => {
     const options = classes().get(name)
-    return options !== undefined && (options.sleepAfterMs === 0 || hasStandby(options))
+    if (options === undefined) return false
+    return options.sleepAfterMs === 0 || options.lifecycle === 'stop-first' || hasStandby(options)
   }
   const takeover = new Takeover({ store, ownership, placer, log, world, staysAwake })
   const forcedDrain = new ForcedDrain(

@@ -16,7 +16,6 @@ const CONNECTION_HEADERS = /^(?:host|connection|upgrade|content-length|sec-webso
 
 // WebSocket close codes (IANA registry).
 export const SERVICE_RESTART = 1012
-const INTERNAL_ERROR = 1011
 const NO_STATUS = 1005
 const ABNORMAL_CLOSURE = 1006
 
@@ -38,7 +37,7 @@ export class ApplicationSockets {
   }
 
   async open(client: WorkerSocket, request: Request): Promise<Response> {
-    const relaysPings = this.#application.isManaged && RELAY_PINGS in client
+    const relaysPings = RELAY_PINGS in client
     const result = await runWithContext(this.#context, () => {
       const localSocket = connectTo(this.#application.server!, request, this.#context)
       return open(request, localSocket, !relaysPings, (socket) => {
@@ -60,8 +59,6 @@ export class ApplicationSockets {
       // The client has already disconnected.
       if (!this.#sockets.delete(client.id)) return
       if (code === NO_STATUS) client.close()
-      else if (code === ABNORMAL_CLOSURE && !this.#application.isManaged)
-        client.close(INTERNAL_ERROR)
       // With 1006 the front destroys the connection, and does not wait for a dead client to answer a close frame.
       else client.close(code, String(reason))
     })

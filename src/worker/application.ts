@@ -22,11 +22,11 @@ export interface ApplicationLoad {
 
 /** The part of a host that runs applications as a process manager would. */
 export interface ApplicationManager {
-  /** False: the class has `lifecycle: embedded` now. */
-  isManaged(): boolean
+  /** An application that is bundled with Aries 0.9.0 asks this before it loads. */
+  isManaged(): true
   /** Calls `load` when the application may load. */
   load<T>(load: () => Promise<T>): Promise<T>
-  /** A load has ended, with any `lifecycle`. `failure` is undefined after a success. */
+  /** A load has ended. `failure` is undefined after a success. */
   onLoadEnded(failure: { readonly error: unknown } | undefined): void
   /** Only for an application that is bundled with Aries 0.8.0, whose `server.close` waits for it. */
   untilResponsesEnd(): Promise<void>
@@ -53,17 +53,13 @@ export class Application {
     return this.isLoadedEarly ? undefined : String(this.#source as () => unknown)
   }
 
-  get isManaged(): boolean {
-    return this.manager?.isManaged() === true
-  }
-
   /** A load that has failed is tried again by the next call, unless the manager ends the process for it. */
   async load(): Promise<void> {
     if (this.isLoadedEarly) return
     const load = async (): Promise<void> => {
       this.server = serverOf(await (this.#source as () => NodeApp | Promise<NodeApp>)())
     }
-    this.#loading ??= (this.isManaged ? this.manager!.load(load) : load()).then(
+    this.#loading ??= (this.manager?.load(load) ?? load()).then(
       () => this.manager?.onLoadEnded(undefined),
       (error: unknown) => {
         this.#loading = undefined

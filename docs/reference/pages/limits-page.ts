@@ -18,7 +18,7 @@ const TOPICS: Readonly<Record<string, Readonly<Record<string, string>>>> = {
     authenticationsPerProxy:
       'one connection of a proxy has more than {LOGINS_PER_PROXY_MAX} Windows authentications.',
     replacedFronts:
-      'with `finishTimeoutMs`, more than {REPLACED_MAX} replaced processes of a front still run. The oldest cuts its connections.',
+      'more than {REPLACED_MAX} replaced processes of a front still run. The oldest cuts its connections.',
     regexSteps: 'a path or header is too long for a regular expression of the routes.',
     http2Frames: 'an HTTP/2 client floods the front with frames.',
     http2Protocol: 'an HTTP/2 client violates the protocol.',

@@ -5,6 +5,7 @@ import { describeLoadError } from '../../host/authors/author-errors.ts'
 import { installCodeHooks } from '../../host/authors/code-image.ts'
 import { loadTask } from '../../host/tasks/task-modules.ts'
 import { importClass } from '../../host/worker/class-loader.ts'
+import { applicationOf } from '../../worker/application.ts'
 import { resolveAriesForAuthors } from '../../worker/author-import.ts'
 import type { WorkerClass } from '../../worker/worker.ts'
 import type { LoadResult, ModuleToLoad } from './modules.ts'
@@ -22,11 +23,16 @@ async function load(module: ModuleToLoad): Promise<LoadResult> {
 }
 
 async function checkClass(
-  { name, file, isScheduled, isManaged }: ModuleToLoad,
+  { name, file, isScheduled, sleepsWithStopFirst }: ModuleToLoad,
   workerClass: WorkerClass,
 ): Promise<LoadResult> {
   const fault = await readApplication(name, file, workerClass)
-  if (fault !== undefined) return isManaged ? { problem: fault } : { warning: fault }
+  if (fault !== undefined) return { problem: fault }
+  if (sleepsWithStopFirst && applicationOf(workerClass)) {
+    return {
+      warning: `the application ${name} is \`stop-first\`, so it never sleeps; remove \`sleepAfterMs\` of its class, or set \`lifecycle: start-first\` if two copies may run at once`,
+    }
+  }
   if (!isScheduled || mayHaveAlarm(workerClass)) return {}
   return { warning: `the class ${name} has no method "alarm", so its schedules do nothing` }
 }

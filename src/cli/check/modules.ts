@@ -17,8 +17,8 @@ export interface ModuleToLoad {
   readonly file: string
   /** The configuration sets alarms of the class. */
   readonly isScheduled?: boolean
-  /** A deploy refuses the class if its application cannot load. */
-  readonly isManaged?: boolean
+  /** The class has a `sleepAfterMs` of its own, and is `stop-first` if it is an application. */
+  readonly sleepsWithStopFirst?: boolean
 }
 
 /** The thread sends one result for each module, in order. */
@@ -29,7 +29,7 @@ export interface LoadResult {
 
 /** Loads each module as a node would. Adds the reason to `problems` if the project cannot be bundled. */
 export async function loadModules(
-  { classes, tasks, project }: Pick<Config, 'classes' | 'tasks' | 'project'>,
+  { classes, tasks, project, host }: Pick<Config, 'classes' | 'tasks' | 'project' | 'host'>,
   problems: Problems,
   loadMsMax = LOAD_MS_MAX,
 ): Promise<LoadResult[]> {
@@ -37,9 +37,11 @@ export async function loadModules(
   try {
     const bundle = project && (await bundleInto(image, project, problems))
     const modules: ModuleToLoad[] = [
-      ...Array.from(classes, ([name, { file, schedules, lifecycle }]) => {
-        const [isScheduled, isManaged] = [schedules !== undefined, lifecycle !== 'embedded']
-        return { kind: 'class', name, file, isScheduled, isManaged } as const
+      ...Array.from(classes, ([name, { file, schedules, lifecycle, sleepAfterMs }]) => {
+        const isScheduled = schedules !== undefined
+        const hasOwnSleep = sleepAfterMs > 0 && sleepAfterMs !== host.sleepAfterMs
+        const sleepsWithStopFirst = hasOwnSleep && lifecycle === 'stop-first'
+        return { kind: 'class', name, file, isScheduled, sleepsWithStopFirst } as const
       }),
       ...Array.from(tasks, ([name, file]) => ({ kind: 'task', name, file }) as const),
     ].filter(({ file }) => bundle || file !== project?.file)

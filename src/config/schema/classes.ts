@@ -24,9 +24,9 @@ const pinSchema = z
   .describe('The only nodes that workers of the class may run on: one id, or a list. Default: all.')
 
 const lifecycleSchema = z
-  .enum(['embedded', 'start-first', 'stop-first'])
+  .enum(['start-first', 'stop-first'])
   .describe(
-    'How a deploy or a move restarts an application of `workerFromNode` (docs/guides/applications.md). `start-first`: the new copy loads while the old copy serves. `stop-first`: the old copy exits first, and requests wait meanwhile. `embedded`: the application loads after the move, gets no signal, and cannot exit. Default: `start-first`.',
+    'How a deploy or a move restarts an application of `workerFromNode` (docs/guides/applications.md). `start-first`: the new copy loads while the old copy serves. `stop-first`: the old copy exits first, and requests wait meanwhile. Default: `stop-first` if the class has `isolation: process` and all its routes have a constant `key`, otherwise `start-first`.',
   )
 
 export type Lifecycle = z.output<typeof lifecycleSchema>
@@ -113,7 +113,7 @@ export const classSchema = z
     sleepAfterMs: sleepAfterMs
       .optional()
       .describe(
-        'Idle time in milliseconds after which a worker is unloaded from memory; 0: never. Default: `host.sleepAfterMs`.',
+        'Idle time in milliseconds after which a worker is unloaded from memory; 0: never. An application whose `lifecycle` is `stop-first` never sleeps. Default: `host.sleepAfterMs`.',
       ),
   })
   .describe('Limits and placement of the workers of one class.')
@@ -159,15 +159,17 @@ export interface ClassConfig extends HostDefaults, Readonly<Options> {
   /** Node ids. Absent: any node. */
   readonly pin?: readonly string[]
   readonly schedules?: readonly Schedule[]
+  /** It applies only if the class is of `workerFromNode`, which only its loaded module shows. */
   readonly lifecycle: Lifecycle
 }
 
-/** `files`: the module of each class. */
+/** `files`: the module of each class. `withFixedKey`: the classes whose routes all have a constant key. */
 export function resolveClasses(
   files: ReadonlyMap<string, string>,
-  host: HostDefaults & Partial<Pick<ClassConfig, 'memoryMb' | 'lifecycle'>>,
+  host: HostDefaults & Partial<Pick<ClassConfig, 'memoryMb'>>,
   options: Readonly<Record<string, ClassOptions>>,
   schedules: ReadonlyMap<string, readonly Schedule[]> = new Map(),
+  withFixedKey: ReadonlySet<string> = new Set(),
 ): Map<string, ClassConfig> {
   const { sendBytesMax } = host
   return new Map(
@@ -175,21 +177,23 @@ export function resolveClasses(
       const {
         worker: _,
         pin,
-        lifecycle = host.lifecycle ?? 'embedded',
+        lifecycle,
         memoryMb = host.memoryMb,
         queueMax = host.queueMax,
         requestTimeoutMs = host.requestTimeoutMs,
-        sleepAfterMs = lifecycle === 'stop-first' ? 0 : host.sleepAfterMs,
+        sleepAfterMs = host.sleepAfterMs,
         stateBytesMax = host.stateBytesMax,
         ...own
       } = classSchema.parse(Object.hasOwn(options, name) ? options[name] : {})
       const limits = { memoryMb, queueMax, requestTimeoutMs, sleepAfterMs, stateBytesMax }
+      // Such an application usually keeps its data in memory, and reads what its predecessor has saved.
+      const isSingleCopy = own.isolation === 'process' && withFixedKey.has(name)
       const config: ClassConfig = {
         ...own,
         ...limits,
         file,
         sendBytesMax,
-        lifecycle,
+        lifecycle: lifecycle ?? (isSingleCopy ? 'stop-first' : 'start-first'),
         ...(pin && { pin: [pin].flat() }),
         ...(schedules.has(name) && { schedules: schedules.get(name)! }),
       }

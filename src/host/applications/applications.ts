@@ -66,14 +66,13 @@ export class Applications {
     deps.classes.onLoaded = (name, loaded) => this.#manage(name, applicationOf(loaded))
     // The module may import an application.
     deps.classes.onFailed = (name, error) => {
-      if (this.#isOwn(name) && this.#configOf(name).lifecycle !== 'embedded') void this.#fail(error)
+      if (this.#isOwn(name)) void this.#fail(error)
     }
   }
 
-  /** The options of the application that has this process to itself. Undefined: there is none, or it is `embedded`. */
+  /** The options of the application that has this process to itself. Undefined: there is none. */
   get own(): ClassConfig | undefined {
-    const name = this.#ownClass ?? ''
-    return this.#applications.get(name)?.isManaged ? this.#configOf(name) : undefined
+    return this.#ownClass === undefined ? undefined : this.#configOf(this.#ownClass)
   }
 
   #manage(name: string, application: Application | undefined): void {
@@ -81,7 +80,7 @@ export class Applications {
     const { controlLoop, log } = this.#deps
     this.#applications.set(name, application)
     application.manager = {
-      isManaged: () => this.#configOf(name).lifecycle !== 'embedded',
+      isManaged: () => true,
       load: (load) => this.#load(name, load),
       onLoadEnded: (failure) =>
         controlLoop.tell('application-load', {
@@ -92,7 +91,7 @@ export class Applications {
     }
     if (this.#isOwn(name)) this.#ownClass = name
     controlLoop.tell('application', { isLoading: false })
-    if (application.isLoadedEarly && name === this.#ownClass && this.own) {
+    if (application.isLoadedEarly && name === this.#ownClass) {
       this.#adopt()
         .listen()
         .catch((error: unknown) => this.#fail(error))
@@ -152,7 +151,7 @@ export class Applications {
 
   /** New requests go to a new process, while this one finishes its responses. */
   async #onServerClosed(): Promise<void> {
-    if (this.#isSignalled || !this.own) return
+    if (this.#isSignalled) return
     const { clock, controlLoop, log, worker, release } = this.#deps
     this.hasClosed = true
     if (this.#hasLeft) return
@@ -252,9 +251,7 @@ export class Applications {
     }
     // A third copy waits only for this process.
     await Promise.all([this.#webSockets, this.#predecessor])
-    // The class may have been `embedded` when its application loaded.
-    if (!this.#ownApplication) await this.#adopt().listen()
-    this.#ownApplication!.beginEnd()
+    this.#adopt().beginEnd()
     this.#isSignalled = true
   }
 

@@ -44,15 +44,11 @@ export function applicationKeys(file: string): { begun: string; files: string } 
   return { begun: `application begun ${href}`, files: `application ${href}` }
 }
 
-/**
- * `applications`: the entries whose application counts, if they have one. Undefined: `isOpen` has said that the image is
- * closed.
- */
+/** The application of an entry counts, too. Undefined: `isOpen` has said that the image is closed. */
 export async function modulesOf(
   image: CodeImage,
-  entries: Iterable<string>,
+  entries: readonly string[],
   isOpen: () => boolean,
-  applications: Iterable<string> = [],
 ): Promise<Modules | undefined> {
   const { entryUrls, required } = resolutionsIn(image)
   const urls = new Set(realUrlsOf(entries, entryUrls))
@@ -69,7 +65,7 @@ export async function modulesOf(
     if (!isOpen()) return undefined
   }
   // Only this list counts, and not what the application has loaded, because it has run on some nodes only.
-  for (const keys of Array.from(applications, applicationKeys)) {
+  for (const keys of entries.map(applicationKeys)) {
     const found = image.get(keys.files) as ApplicationFiles | undefined
     if (!found && image.has(keys.begun)) isComplete = false
     for (const { url, hash } of found?.modules ?? [])

@@ -119,8 +119,8 @@ export class ClassLoader {
   }
 
   async #readApplication(name: string, loaded: WorkerClass): Promise<string | undefined> {
-    const { file, lifecycle = 'embedded' } = this.#configs.get(name) ?? {}
-    return lifecycle === 'embedded' ? undefined : readApplication(name, file!, loaded)
+    const config = this.#configs.get(name)
+    return config && readApplication(name, config.file, loaded)
   }
 
   #warnOfMemory(): void {
@@ -143,7 +143,7 @@ export class ClassLoader {
   }
 
   /**
-   * Like `loadAll`, for `/readyz?code`, so with every `lifecycle`. `loads`: of the applications that have run on this node.
+   * Like `loadAll`, for `/readyz?code`. `loads`: of the applications that have run on this node.
    * The others are judged by their files.
    */
   async probe(loads: readonly ApplicationLoad[]): Promise<void> {

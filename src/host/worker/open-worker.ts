@@ -686,9 +686,9 @@ export class OpenWorker {
     return this.commits.dropped
   }
 
-  /** Whether it is of `workerFromNode`, and its class has a `lifecycle` for that. */
+  /** Whether it is of `workerFromNode`. */
   get isApplication(): boolean {
-    return applicationOf(this.#deps.workerClass)?.isManaged === true
+    return applicationOf(this.#deps.workerClass) !== undefined
   }
 
   /** Whether the next copy of its application waits for the end of this process. */
@@ -753,7 +753,8 @@ export class OpenWorker {
 
   /** Idle time after which the worker falls asleep, in milliseconds. 0: never. */
   get sleepAfterMs(): number {
-    return this.config.sleepAfterMs
+    // Its application could wake on another node while the old copy still saves.
+    return this.stopsFirst ? 0 : this.config.sleepAfterMs
   }
 
   configure(config: ClassConfig): void {

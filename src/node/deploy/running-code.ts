@@ -84,13 +84,8 @@ export class RunningCode {
     return [...new Set([...Array.from(classes.values(), ({ file }) => file), ...tasks.values()])]
   }
 
-  get #applications(): string[] {
-    const classes = [...this.#config().classes.values()]
-    return classes.filter(({ lifecycle }) => lifecycle !== 'embedded').map(({ file }) => file)
-  }
-
   async #follow(generation: number): Promise<void> {
-    const entries = [generation, ...this.#entries, ...this.#applications].join('\n')
+    const entries = [generation, ...this.#entries].join('\n')
     const bytes = this.#images.read(generation)?.bytes ?? 0
     const isStill = entries === this.#seen.entries && bytes === this.#seen.bytes
     this.#seen = { entries, bytes }
@@ -107,6 +102,6 @@ export class RunningCode {
   async #modulesOf(generation: number): Promise<Modules | undefined> {
     const image = this.#images.read(generation)
     const isOpen = (): boolean => this.#images.read(generation) !== undefined
-    return image && modulesOf(image, this.#entries, isOpen, this.#applications)
+    return image && modulesOf(image, this.#entries, isOpen)
   }
 }

@@ -328,7 +328,7 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
   /** The options of the application that has the process to itself, and gets SIGTERM before the process ends. */
   applicationOf({ onlyWorker, hasApplication }: HostProcess): ClassConfig | undefined {
     const config = hasApplication ? this.#init.classes().get(onlyWorker?.class ?? '') : undefined
-    return mayBeApplication(config) ? config : undefined
+    return isIsolated(config) ? config : undefined
   }
 
   /** Whether the next copy of its application waits for the end of the process. */
@@ -340,7 +340,7 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
   failedLoadOf(name: string): ApplicationLoad | undefined {
     const load = this.#applicationLoads.get(name)
     const hasFailed = load?.error !== undefined && load.generation === this.generation
-    return hasFailed && mayBeApplication(this.#init.classes().get(name)) ? load : undefined
+    return hasFailed && isIsolated(this.#init.classes().get(name)) ? load : undefined
   }
 
   /** Applications end first, because they may save in the workers of the other processes. */
@@ -479,7 +479,7 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
         setup,
         generation,
         memoryMb,
-        hasOwnGroup: mayBeApplication(config),
+        hasOwnGroup: isIsolated(config),
         ...(onlyWorker && { onlyWorker }),
       },
       {
@@ -590,9 +590,4 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
     if (replacements.size > REPLACEMENTS_MAX) replacements.delete(replacements.keys().next().value!)
     for (const host of this.siblings()) this.quarantine.recordRunning(host)
   }
-}
-
-/** Whether an application of this class would have a process to itself, and live there as under a process manager. */
-function mayBeApplication(config: ClassConfig | undefined): boolean {
-  return isIsolated(config) && config?.lifecycle !== 'embedded'
 }

@@ -12,17 +12,17 @@ const BROKEN = '\nconst a = (;'
 /** The files of an application. `loader` is not a file, but replaces the usual loader function. */
 type Files = Readonly<Record<string, string>>
 
-function check(t: Test, applications: Record<string, Files>, edition = 2): Promise<Outcome> {
+function check(t: Test, applications: Record<string, Files>, classes = {}): Promise<Outcome> {
   const folders = Object.entries(applications).map(([name, { loader = LOADER, ...files }]) => {
     const module = `import { workerFromNode } from 'aries'\nexport default workerFromNode(${loader})`
     return [name, { [`${name}.mjs`]: module, 'package.json': '{}', ...files }] as const
   })
-  const routes = folders.map(([name]) => ({
-    path: `/${name}`,
-    worker: `${name}/${name}.mjs`,
-    key: 'a',
-  }))
-  const config = { edition, listeners: [{ http: '127.0.0.1:8080' }], routes }
+  const routes = folders.flatMap(([name]) => {
+    const worker = `${name}/${name}.mjs`
+    const ofTenants = name === 'tenants' ? [{ path: '/tenants/:id', worker, key: 'a-:id' }] : []
+    return [{ path: `/${name}`, worker, key: 'a' }, ...ofTenants]
+  })
+  const config = { listeners: [{ http: '127.0.0.1:8080' }], routes, classes }
   const cwd = t.testdir({
     ...Object.fromEntries(folders),
     'aries.yaml': JSON.stringify(config),
@@ -86,8 +86,22 @@ t.test('accepts an application that may run, without running it', async (t) => {
   t.notMatch(outcome.stdout + outcome.stderr, /does not load/)
 })
 
-t.test('in edition 1, a fault is a warning', async (t) => {
-  const { code, stdout, stderr } = await check(t, { app: { 'server.js': BROKEN } }, 1)
+t.test('warns of a `sleepAfterMs` that the default lifecycle overrides', async (t) => {
+  const files = { 'server.js': '' }
+  const sleepy = { isolation: 'process', sleepAfterMs: '5m' }
+  const { code, stdout, stderr } = await check(
+    t,
+    { single: files, double: files, usual: files, tenants: files, shared: files },
+    {
+      single: sleepy,
+      double: { ...sleepy, lifecycle: 'start-first' },
+      usual: { isolation: 'process' },
+      tenants: sleepy,
+      shared: { sleepAfterMs: '5m' },
+    },
+  )
   t.equal(code, 0)
-  t.match(stdout + stderr, /warning.*server\.js:2: Unexpected token/)
+  t.same((stdout + stderr).match(/application \w+ is `stop-first`, so it never sleeps/g), [
+    'application single is `stop-first`, so it never sleeps',
+  ])
 })

@@ -7,16 +7,9 @@ import { TestCluster } from '../../helpers/cluster.ts'
 import { until } from '../../helpers/until.ts'
 
 const APP = fileURLToPath(new URL('./fixtures/pinging-app.ts', import.meta.url))
-const folder = t.testdir({
-  'embedded.mjs': `export { default } from ${JSON.stringify(`${APP}?embedded`)}`,
-})
 const cluster = await TestCluster.start({
   nodes: 1,
-  routes: [
-    { path: '/app', worker: APP, key: 'all' },
-    { path: '/embedded', worker: `${folder}/embedded.mjs`, key: 'all' },
-  ],
-  config: { classes: { embedded: { lifecycle: 'embedded' } } },
+  routes: [{ path: '/app', worker: APP, key: 'all' }],
 })
 t.teardown(() => cluster.stop())
 
@@ -99,13 +92,4 @@ t.test('terminate ends the connection without a close frame', async (t) => {
   const { socket } = await connect('/app')
   socket.send('terminate')
   t.equal((await once(socket, 'close'))[0], 1006)
-})
-
-t.test('with `lifecycle: embedded`, Aries answers the pings', async (t) => {
-  const { socket, pings, hears } = await connect('/embedded')
-  socket.send('ping a')
-  await hears('pong a')
-  t.same(pings, [])
-  socket.send('terminate')
-  t.equal((await once(socket, 'close'))[0], 1011)
 })

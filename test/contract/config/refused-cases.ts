@@ -247,6 +247,11 @@ export const REFUSED: readonly {
     says: [/classes\.counter\.sleepAfterMs: cannot be used with `lifecycle: stop-first`/],
   },
   {
+    name: 'a retired lifecycle',
+    config: `${CONFIG}classes: { counter: { lifecycle: embedded } }\n`,
+    says: [/classes\.counter\.lifecycle: is retired, .*remove the setting/],
+  },
+  {
     name: 'a class pinned to a node that the map does not have',
     config: `${CONFIG}classes: { counter: { pin: n9 } }\n`,
     says: [

@@ -112,7 +112,7 @@ for (const [event, flags] of [
 
 for (const [name, settings, limit] of [
   ['finishTimeoutMs', { finishTimeoutMs: 1_500 }, 'finishTimeoutMs'],
-  ['the limit of edition 1', {}, 'front.handoverTimeoutMs'],
+  ['a longer front.handoverTimeoutMs', { finishTimeoutMs: 1 }, 'front.handoverTimeoutMs'],
 ] as const) {
   t.test(`a response that outlasts ${name} ends with an error, and is counted`, async (t) => {
     const { front, held, replace } = await started(t, { ...settings, key: 'k'.repeat(43) })

@@ -22,7 +22,7 @@ gossip: { preset: lan }
 front: { shards: 1, shedLagMs: 1m, ownerTimeoutMs: 1m, connectTimeoutMs: 1m }
 host: { spare: false, leaseMs: 10s, requestTimeoutMs: 20m }
 pool: { threads: 1 }
-classes: { app: { isolation: process, lifecycle: stop-first, stopTimeoutMs: ${stopTimeoutMs} } }
+classes: { app: { isolation: process, stopTimeoutMs: ${stopTimeoutMs} } }
 listeners: [{ http: 127.0.0.1:${web} }]
 routes: [{ path: /*, worker: ../app.js, key: all }]
 ${stringify(withHeuristics('none', { move: { fenceTimeoutMs: 10_000 } }))}`

@@ -169,6 +169,38 @@ t.test('with a setting that no test outlasts', async (t) => {
     await undrain('n1')
   })
 
+  await t.test('a turn that outlasts the deadline may still send its response', async (t) => {
+    const url = (await workerOn(app, 'chat', 'n2')).url(async () => {
+      await wait('late turn')
+      async function* pieces() {
+        yield Buffer.from('first,')
+        await new Promise((done) => setTimeout(done, 250))
+        yield Buffer.from('last')
+      }
+      return new Response(ReadableStream.from(pieces()))
+    }, undefined)
+    await cluster.post('/api/nodes/n1/drain')
+    const answer = begin(url)
+    await app.noted('late turn')
+    const restart = aries('restart', 'n2', '--finish-timeout', '0')
+    await prints(restart, /waits for running work/)
+    for (let i = 0; i < 3; i++) await aries('status').ended
+    app.open('late turn')
+    t.equal(await (await answer).ended, 'first,last')
+    t.equal((await restart.ended).code, 0)
+    await undrain('n1')
+  })
+
+  await t.test(
+    'with a deadline of 0, a trial cuts the responses of workers and tasks',
+    async (t) => {
+      const answers = [await download(solo), await download(app.task('export'))]
+      t.equal((await aries('deploy', '--trial', '1s', '--finish-timeout', '0').ended).code, 0)
+      t.notMatch((await aries('status').ended).stdout, /[1-9]\d s left/)
+      for (const { ended } of answers) t.equal(await ended, 'cut')
+    },
+  )
+
   await t.test('a lowered setting binds the waits that run', async (t) => {
     const ofTask = await download(app.task('export'))
     t.equal((await aries('deploy').ended).code, 0)
