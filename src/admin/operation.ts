@@ -109,3 +109,25 @@ export function operation<Http extends Endpoint, At extends Place, Result, Param
 export function methodAndPath({ http }: Operation): [method: 'GET' | 'POST', path: string] {
   return http.split(' ') as ['GET' | 'POST', string]
 }
+
+/** Parameters that the path does not name go into the JSON body if there is one, else into the query. */
+export function requestOf(operation: Operation, params: object = {}) {
+  const [method, pattern] = methodAndPath(operation)
+  const left = new Map(Object.entries(params).filter(([, value]) => value !== undefined))
+  const path = pattern.replace(/\{(\w+)\}/g, (_, name: string) => {
+    const value = left.get(name)
+    left.delete(name)
+    return encodeURIComponent(value)
+  })
+  const { upload } = operation
+  if (method === 'POST' && upload === undefined) {
+    const body = JSON.stringify(Object.fromEntries(left))
+    return { method, path, headers: { 'content-type': 'application/json' }, body }
+  }
+  const query = new URLSearchParams([...left]).toString()
+  return {
+    method,
+    path: query === '' ? path : `${path}?${query}`,
+    ...(upload && { headers: { 'content-type': upload } }),
+  }
+}

@@ -12,7 +12,6 @@ import { INPUT_TYPE, JOBS_LIMIT_MAX, type JobInfo, jobId, jobSpec, signalOf } fr
 import {
   CHECKPOINT_TYPE,
   COMPARE,
-  type DeployReport,
   type DrainReport,
   type ForcedDrainReport,
   firstOf,
@@ -25,7 +24,7 @@ import {
   type WorkerInfo,
 } from '../wire/rpc.ts'
 import type { ScheduleInfo, StoredState, StoredWorkers } from '../wire/stored.ts'
-import { TRIAL_MS_MAX, type TrialInfo } from '../wire/trial.ts'
+import { type DeployReport, PACES, type Plan, TRIAL_MS_MAX, type TrialInfo } from '../wire/trial.ts'
 import type { ForcedFrontDrainReport, FrontDrainReport } from './address-info.ts'
 import type {
   ClusterInfo,
@@ -537,27 +536,14 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
   deploy: operation({
     http: 'POST /api/nodes/{id}/deploy',
     place: 'named-node',
-    does: 'Deploys the code of workers and tasks that is on disk, in new processes. Responds when the deploy is complete. If a class has a new version, its migration is first tested on the stored states; with `"ownStatesOnly":true`, only on the workers of this node. With `"holdsTasks":true`, only workers get the new code. Tasks follow when you call `deploy-tasks`, or when no node has deployed for 10 s. With `"holdsWorkers":true`, the new processes start, but get no work. Call `deploy-tasks`, then repeat this request without `holdsWorkers` to move the workers. If you do not within a minute, the node cancels the deploy. With `"isUrgent":true`, the turns of a class that hangs are aborted, and an old host process that is blocked or does not let its workers go is ended. If you add `"isForced":true`, all running turns get 5 s. With `"skipsWait":true`, no move waits for a running response.',
+    does: 'Deploys the code that is on the disk of this node alone, without a trial. Responds when the new code is accepted or undone. With `"skipsWait":true`, the `pace` of `/trial` is `prompt`; with `"isUrgent":true`, it is `urgent`, or `forced` if you add `"isForced":true`.',
     answers: answer<DeployReport>(
       'The number of workers moved to the new process, and the reason if the deploy stopped.',
     ),
     body: '{"generation":2}',
     errors: onNode,
-    params: ({
-      body: {
-        generation = 0,
-        ownStatesOnly,
-        holdsTasks,
-        holdsWorkers,
-        isUrgent,
-        isForced,
-        skipsWait,
-      },
-    }) => ({
+    params: ({ body: { generation = 0, isUrgent, isForced, skipsWait } }) => ({
       generation: wholeNumberOf(generation, 'generation must be a whole number: {"generation":2}'),
-      ...(ownStatesOnly === true && { ownStatesOnly }),
-      ...(holdsTasks === true && { holdsTasks }),
-      ...(holdsWorkers === true && { holdsWorkers }),
       ...(isUrgent === true && { isUrgent }),
       ...(isForced === true && { isForced }),
       ...(skipsWait === true && { skipsWait }),
@@ -565,13 +551,6 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
     // A new version of a class is tried on all its stored states.
     timeoutMs: 6 * 3_600_000,
     awaitsResponses: true,
-  }),
-  deploytasks: operation({
-    http: 'POST /api/nodes/{id}/deploy-tasks',
-    place: 'named-node',
-    does: 'Switches the tasks of the node to the new code, after a deploy with `holdsTasks` or `holdsWorkers`. Responds when the fronts use the new tasks and these are warmed up, after 5 s at the latest.',
-    answers: answer<Empty>('An empty object.'),
-    errors: onNode,
   }),
   forcedeploy: operation({
     http: 'POST /api/nodes/{id}/force-deploy',
@@ -583,11 +562,14 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
   starttrial: operation({
     http: 'POST /api/nodes/{id}/trial',
     place: 'named-node',
-    does: 'Starts a trial of the code on disk, on this node and the nodes listed in `nodes`. Responds at once.',
-    answers: answer<TrialInfo>('The trial. `/api/trials` shows how it goes on.'),
+    does: 'Starts a deploy of the code on disk, on this node and the nodes listed in `nodes`, with a trial of `durationMs`. Responds at once. With `"durationMs":0`, there is no trial, and `pace` says how much the deploy waits for the running code. `patient`, the default: moves wait for running responses. `prompt`: they do not. `urgent`: the turns of a class that hangs are aborted, too, and an old host process that is blocked or does not let its workers go is ended. `forced`: all running turns get 5 s, and a node that fails or lags is left behind. With `"goesBack":true`, tasks get the code before workers.',
+    answers: answer<TrialInfo>('The deploy. `/api/trials` shows how it goes on.'),
     body: '{"nodes":["n1","n2"],"durationMs":60000}',
     errors: [...onNode, 'ARIES_E_TRIAL_RUNS'],
-    params: ({ body: { nodes, durationMs, generation = 0 }, knownNode }) => ({
+    params: ({
+      body: { nodes, durationMs, generation = 0, pace = 'patient', goesBack },
+      knownNode,
+    }): Plan => ({
       nodes: Array.isArray(nodes)
         ? nodes.map((id) => knownNode(String(id)))
         : refuse('nodes must be a list: {"nodes":["n1","n2"]}'),
@@ -596,13 +578,18 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
         `durationMs must be a whole number up to ${TRIAL_MS_MAX}`,
         TRIAL_MS_MAX,
       ),
+      pace:
+        PACES.find((each) => each === pace && (durationMs === 0 || each === 'patient')) ??
+        refuse(`pace must be one of ${PACES.join(', ')}, and patient with a trial`),
+      ...(goesBack === true &&
+        (durationMs === 0 ? { goesBack } : refuse('goesBack needs "durationMs":0'))),
       generation: wholeNumberOf(generation, 'generation must be a whole number: {"generation":2}'),
     }),
   }),
   trials: operation({
     http: 'GET /api/trials',
     place: 'all-nodes',
-    does: 'Lists the running and recent trials of new code.',
+    does: 'Lists the running and recent deploys, with and without a trial.',
     answers: answer<readonly TrialInfo[]>(
       'The stage, the counts of turns and the result of each trial. A trial has ended when `isOver` is true; its `stage` is then `accepted` or `undone`.',
     ),
@@ -613,7 +600,7 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
   canceltrial: operation({
     http: 'POST /api/trials/cancel',
     place: 'all-nodes',
-    does: 'Undoes the code that is on trial, and stops a deploy that waits for running responses. Responds at once.',
+    does: 'Undoes the running deploy or trial. Responds at once.',
     answers: answer<readonly TrialInfo[]>('The trial, or an empty list if none runs.'),
     errors: [],
     narrow: newestOfEach,
@@ -735,6 +722,21 @@ export type PathParamsOf<N extends OperationName> = PathParams<Rows[N]['http']>
 export type ParamsOf<N extends OperationName> = PathParamsOf<N> &
   ReturnType<NonNullable<Rows[N]['params']>>
 export type ResultOf<N extends OperationName> = NonNullable<Rows[N]['answers']['type']>
+
+/** The parameters of an operation, as a client gives them. Those that are undefined are not sent. */
+export type Given<N extends OperationName> = PathParamsOf<N> & {
+  readonly [K in keyof ParamsOf<N>]?:
+    | (N extends Named<{ http: `GET ${string}` }> ? string | number | boolean : ParamsOf<N>[K])
+    | undefined
+}
+
+/** What a command needs of a client of the admin API. */
+export interface AdminCalls {
+  call<N extends OperationName>(
+    name: N,
+    ...[params]: object extends PathParamsOf<N> ? [params?: Given<N>] : [params: Given<N>]
+  ): Promise<ResultOf<N>>
+}
 
 export type NodeOperation = Named<{ place: Exclude<Place, 'member'> }>
 

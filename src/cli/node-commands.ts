@@ -13,10 +13,11 @@ import {
   table,
   workersOf,
 } from '../admin/text.ts'
+import { waitText } from '../admin/waits.ts'
 import type { DrainReport } from '../wire/rpc.ts'
 import { type AdminClient, changing, withClient } from './admin/client.ts'
 import { withDeadline } from './admin/deadline.ts'
-import { cutText, waitText } from './admin/running-work.ts'
+import { cutText } from './admin/running-work.ts'
 import {
   drainFront,
   frontDrainText,

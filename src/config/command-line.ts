@@ -32,7 +32,7 @@ export function devNodeOf(
 
 const URL_PREFIX = 'command:'
 
-/** The name of a command among upstreams, and in trials. */
+/** The name of a command among upstreams. */
 export function commandUrl(name: string): string {
   return URL_PREFIX + name
 }

@@ -32,7 +32,6 @@ type OwnStatus = Pick<
   | 'sockets'
   | 'requestsPerSecond'
   | 'runningJobs'
-  | 'waitingDeploy'
   | 'storeOutage'
   | 'addresses'
   | 'isDrained'

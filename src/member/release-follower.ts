@@ -24,13 +24,11 @@ export interface Migrations {
   readonly accepted: string | undefined
   /** The node has missed the accepted release, so the versions of its own code say nothing of the stored states. */
   readonly isBehind: boolean
-  /** A push has staged its release here. The member ends that stage when the command is silent. */
-  readonly isPushing: boolean
   /** The staged release is accepted. */
   readonly isFinal: boolean
   /** The command accepts the staged release when a front has tried its configuration. Until then, its code can be undone. */
   readonly awaitsFronts: boolean
-  /** A run of `push.check` has failed, so the trial stays in its stage until further runs tell why. */
+  /** The command keeps the run in its stage: until `push.check` is no longer in doubt, or until the fronts have an older release. */
   readonly isHeld: boolean
   /** Records that the release may migrate states to these versions. `hasStarted`: see `withMigrations`. */
   add(release: string, versions: readonly ClassAtVersion[], hasStarted: boolean): Promise<void>
@@ -80,7 +78,7 @@ export interface NodeCode {
     start(job: PushJob): Promise<void>
     read(id: string, from: number | undefined): Promise<JobProgress>
   }
-  /** Undoes the running trial, and gives up a deploy whose workers wait. */
+  /** Undoes the running deploy or trial. */
   cancel(): void
   /** Ends the running deploy or trial within seconds. */
   giveWay(): void

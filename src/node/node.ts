@@ -123,7 +123,7 @@ export class Node {
     const parts = this.#parts
     parts.admission.stop()
     parts.balancer.stop()
-    parts.trials.stop()
+    parts.runs.stop()
     for (const scan of parts.alarmScans) scan.stop()
     parts.scheduled.stop()
     parts.leaseHeartbeat.stop()
@@ -307,7 +307,6 @@ export class Node {
       }),
       ...(codeWarnings.length > 0 && { codeWarnings }),
       ...(lease.trouble !== undefined && { storeOutage: this.#parts.outage.status }),
-      ...(deploy.waiting !== undefined && { waitingDeploy: deploy.waiting }),
       processes: [
         ...this.#parts.oldProcesses.describe(children.infos),
         ...jobs.infos,
@@ -325,7 +324,7 @@ export class Node {
 
   /** The pushed releases that its processes run. */
   code(): NodeCode {
-    const { children, deploy, jobs, newerCode } = this.#parts
+    const { children, deploy, runs, jobs, newerCode } = this.#parts
     const codeOf = (generation: number) => this.#deps.images.releases.codeOf(generation)
     const modules = codeOf(children.hosts.generation)
     return {
@@ -334,16 +333,10 @@ export class Node {
       inUse: children.infos.flatMap(({ generation }) => codeOf(generation)?.codeRelease ?? []),
       copyFailure: commandFailures(this.#parts.copies)[0],
       copyDelay: delayOf(this.#parts.copies.infos),
-      isDeploying: deploy.running,
+      isDeploying: runs.isBusy,
       hasStranded: deploy.stranded.length > 0 && newerCode.generations.length === 0,
-      cancel: () => {
-        this.#parts.trials.cancel()
-        deploy.cancel()
-      },
-      giveWay: () => {
-        this.#parts.trials.cancel()
-        deploy.giveWay()
-      },
+      cancel: () => void runs.cancel(),
+      giveWay: () => runs.giveWay(),
       jobFolders: [
         ...jobs.workingDirectories,
         ...this.#parts.copies.all.map(({ config }) => config.cwd),

@@ -87,37 +87,23 @@ const FUNCTIONS: NodeFunctions = {
       ...(oldProcesses.leftMs !== undefined && { leftMs: oldProcesses.leftMs }),
     },
   ],
-  deploy: async ({ node, deploy }, params) => {
-    const { generation, ownStatesOnly, holdsTasks, holdsWorkers, isUrgent, skipsWait } = params
+  deploy: async ({ runs }, { generation, isUrgent, isForced, skipsWait }) => {
     if (!Number.isSafeInteger(generation))
       throw new AriesError(
         'ARIES_E_BAD_REQUEST',
         'in a request to deploy, the field generation must be an integer',
       )
-    await node.readFiles()
-    return deploy.run(generation, {
-      ownStatesOnly: ownStatesOnly === true,
-      holdsTasks: holdsTasks === true,
-      holdsWorkers: holdsWorkers === true,
-      isUrgent: isUrgent === true,
-      isForced: params.isForced === true,
-      skipsWait: skipsWait === true,
-    })
+    const urgent = isForced ? 'forced' : 'urgent'
+    return runs.deploy({ generation, pace: isUrgent ? urgent : skipsWait ? 'prompt' : 'patient' })
   },
-  deploytasks: async ({ deploy }) => {
-    await deploy.releaseTasks()
+  forcedeploy: async ({ runs }) => {
+    runs.force()
     return {}
   },
-  forcedeploy: async ({ deploy }) => {
-    deploy.force()
-    return {}
-  },
-  starttrial: async ({ trials }, plan) => trials.start(plan),
-  trials: async ({ trials }) => trials.infos,
-  canceltrial: async ({ trials, deploy }) => {
-    deploy.cancel()
-    return trials.cancel()
-  },
+  // A running member of 0.9.0 passes no `pace` on.
+  starttrial: async ({ runs }, { pace = 'patient', ...plan }) => runs.start({ ...plan, pace }),
+  trials: async ({ runs }) => runs.infos,
+  canceltrial: async ({ runs }) => runs.cancel(),
   restart: async ({ restart }) => {
     await restart()
     return {}

@@ -21,6 +21,7 @@ import { Deploy } from './deploy/deploy.ts'
 import { FailedTurns } from './deploy/failed-turns.ts'
 import { SlowTurnHistory } from './deploy/hanging.ts'
 import { NewerCode } from './deploy/newer-code.ts'
+import { Runs } from './deploy/runs.ts'
 import { Drain } from './drain.ts'
 import type { NodeDeps, NodeInit } from './init.ts'
 import { Jobs } from './jobs/jobs.ts'
@@ -54,7 +55,6 @@ import { MoveWaits } from './running-work/move-waits.ts'
 import { OldProcesses } from './running-work/old-processes.ts'
 import { RunningWork } from './running-work/running-work.ts'
 import { SickLeave } from './sick-leave.ts'
-import { Trials } from './trial/trials.ts'
 import { WorkerTracker } from './worker-tracker.ts'
 
 /**
@@ -134,7 +134,7 @@ export function nodeParts(
   const failedTurns = new FailedTurns(world.clock)
   const onTurns = (generation: number, tallies: readonly Tally[]): void => {
     failedTurns.add(generation, tallies)
-    trials.addTurns(generation, tallies)
+    runs.addTurns(generation, tallies)
   }
   const slowTurns = new SlowTurnHistory()
   const onSlowTurns = (generation: number, reports: readonly SlowTurns[]): void => {
@@ -163,7 +163,7 @@ export function nodeParts(
       },
       hostWarmUpMs: () => (mayWarmUp && othersTakeWorkers() ? UNHURRIED_WARM_UP_MS : 0),
       mayClaim: () => admission.acceptsAll && gate.standingOf(node).grade === 'good',
-      drawingTrial: () => trials.drawingTrial,
+      drawingTrial: () => runs.drawingTrial,
       isDev: init.isDev,
     },
     {
@@ -219,7 +219,7 @@ export function nodeParts(
       finishTime,
       clock,
       log,
-      onTurns: (generation, tallies) => trials.addTurns(generation, tallies),
+      onTurns: (generation, tallies) => runs.addTurns(generation, tallies),
       onCut: (count, why) => runningWork.onCut(count, why),
     },
     {
@@ -268,8 +268,8 @@ export function nodeParts(
         releases.round()
         oldProcesses.round()
         void scaler.fill()
-        // The nodes of `aries dev` read the same files.
-        if (!init.isDev) void deploy.round()
+        // The nodes of `aries dev` read the same files, but a reload may come between their deploys.
+        if (!init.isDev || deploy.hasDeployed) void deploy.round()
       },
     },
   )
@@ -465,7 +465,7 @@ export function nodeParts(
     {
       node,
       config,
-      isChangingCode: () => deploy.running && !trials.isSteady,
+      isChangingCode: () => deploy.running && !runs.isSteady,
       memoryDoubt: () => memory.doubt,
     },
   )
@@ -522,8 +522,8 @@ export function nodeParts(
     },
     { node, config },
   )
-  const trials: Trials = new Trials(
-    { hosts, pools, open, mover, releases, slowTurns, deploy, peers, log, world },
+  const runs: Runs = new Runs(
+    { hosts, pools, open, mover, releases, slowTurns, deploy, peers, member, log, world },
     {
       node,
       config,
@@ -624,7 +624,7 @@ export function nodeParts(
     sickLeave,
     deploy,
     newerCode,
-    trials,
+    runs,
     failedTurns,
     slowTurns,
     balancer,

@@ -86,7 +86,7 @@ export function rpcHandlers(deps: CallDeps): RpcHandlers {
       return deps.jobs.list(past === true, Math.min(most, JOBS_LIMIT_MAX))
     },
     trialround: async (order) => {
-      const report = deps.trials.follow(order)
+      const report = deps.runs.follow(order)
       return report ? { report } : {}
     },
     jobusage: async () => deps.jobs.usages,

@@ -265,34 +265,6 @@ export const WAITING = 'it waits for running work'
 /** Start of a node's status note during a deploy. */
 export const DEPLOYING = 'new code is being deployed'
 
-/** Result of a deploy on one node. */
-export interface DeployReport {
-  readonly node: string
-  /** Generation of the new code. */
-  readonly generation: number
-  /** Workers that moved to a process with the new code. */
-  readonly moved: number
-  /** New copies of commands. Absent: the code has no command. */
-  readonly copies?: number
-  /** Workers that stayed in a process with the old code. */
-  readonly left: number
-  /** Why the deploy stopped; null when the new code is active. */
-  readonly failure: string | null
-  readonly ms: number
-  /** The fingerprint of the new code. Absent: it is not known. */
-  readonly fingerprint?: number
-  /** The same for the old code. */
-  readonly oldFingerprint?: number
-  /** The old tasks still serve, as `holdsTasks` has asked. */
-  readonly holdsTasks?: boolean
-  /** With `holdsTasks`: the tasks need so little CPU time that no other node has to help while the new process is cold. */
-  readonly hasLightTasks?: boolean
-  /** No worker has moved yet, as `holdsWorkers` has asked. */
-  readonly holdsWorkers?: boolean
-  /** The deploy has stopped because the new code does not fit the stored states. */
-  readonly isOfStates?: boolean
-}
-
 /**
  * The calls that are no operation of `admin/operations.ts`. Name → parameters and result. The names are part of the
  * protocol, which members of neighbouring releases share.
@@ -439,8 +411,6 @@ export interface NodeStatusInfo {
   readonly release?: string | null
   /** Recent rate of task requests and worker turns; absent for a front. */
   readonly requestsPerSecond?: number
-  /** The generation of a deploy that has nothing left to do on this node but to wait for running work. */
-  readonly waitingDeploy?: number
   /** Jobs that run there; absent for a front. */
   readonly runningJobs?: number
   /** Of a node: the median time of its commits in the last seconds. Absent: it had none. */

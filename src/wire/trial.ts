@@ -1,4 +1,4 @@
-/** What the processes of a node, the nodes, and the command tell each other about a trial of new code. */
+/** What the processes of a node, the nodes, and the command tell each other about a run of new code, with or without a trial. */
 
 export const TRIAL_MS_MAX = 86_400_000
 
@@ -14,8 +14,8 @@ export const EVENT_KINDS = [
   'task',
   'other',
 ] as const
-/** `session`: its opening and closing. `other`: `start`, `stop`, and work of Aries itself. */
-export type EventKind = (typeof EVENT_KINDS)[number]
+/** `session`: its opening and closing. `other`: `start`, `stop`, and work of Aries itself. `command`: a request to a copy. */
+export type EventKind = (typeof EVENT_KINDS)[number] | 'command'
 
 export interface TurnTotals {
   turns: number
@@ -26,7 +26,7 @@ export interface TurnTotals {
   serverErrors: number
   /** The number of turns in each `bucketOf`. */
   durations: number[]
-  /** The part of `durations` that failed or returned 500 or more. Nodes of 0.7.0 omit this field and the next two. */
+  /** The part of `durations` that failed or returned 500 or more. */
   failedDurations?: number[]
   /** Turns that were counted while they still ran, because they may never end. */
   overdue?: number
@@ -98,14 +98,14 @@ export interface MethodCounts {
 
 /** The turns of one kind, since the last report. */
 export interface Tally extends TurnTotals {
-  /** Of the class or task. */
+  /** Of the class, task or command. */
   readonly name: string
   readonly kind: EventKind
   /** `formatWorkerId`. Absent: the turns of a task, or of all workers that did not fit into the report. */
   readonly worker?: string
   /** The first error, with its stack. A fault goes before a refusal. */
   error?: string
-  /** The failed calls whose method seems to have thrown by design. Nodes of 0.8.0 omit this field and the next two. */
+  /** The failed calls whose method seems to have thrown by design. */
   refusals?: number
   /** How often each method has answered and refused. */
   methods?: MethodCounts[]
@@ -113,9 +113,10 @@ export interface Tally extends TurnTotals {
   handled?: number
 }
 
-/** In their order. A trial ends with `undone` or with `accepted`. */
+/** In their order. A run ends with `undone` or with `accepted`. See `node/deploy/plan.ts`. */
 export const STAGES = [
   'starting',
+  'tasks-first',
   'share',
   'workers',
   'task-share',
@@ -138,6 +139,7 @@ export function isUndoing(stage: Stage): boolean {
 
 export const STAGE_TEXTS: Readonly<Record<Stage, string>> = {
   starting: 'the new processes are starting',
+  'tasks-first': 'the tasks get the new code before the workers',
   share: 'a twentieth of the workers runs the new code',
   workers: 'all workers run the new code',
   'task-share': 'a twentieth of the tasks runs the new code',
@@ -177,6 +179,8 @@ export interface Finding {
   readonly reason: string
   /** The first error of that kind, with its stack. */
   readonly error?: string
+  /** The nodes that could not load the code, if another node could. */
+  readonly unfitNodes?: readonly string[]
 }
 
 export interface StayingWorkers {
@@ -185,16 +189,56 @@ export interface StayingWorkers {
   readonly names: readonly string[]
 }
 
-export interface TrialInfo {
+export const PACES = ['patient', 'prompt', 'urgent', 'forced'] as const
+/**
+ * How much a run waits for the running code. `patient`: moves wait for running responses. `prompt`: they do not. `urgent`: the
+ * turns of classes that hang are aborted, too. `forced`: so are all slow turns, and nodes that fail or lag are left behind.
+ */
+export type Pace = (typeof PACES)[number]
+
+export interface Plan {
+  readonly nodes: readonly string[]
+  /** Each node raises it as far as it must. */
+  readonly generation: number
+  /** Of the trial. 0: the run has none. */
+  readonly durationMs: number
+  /** Absent while a running node of 0.9.0 leads. */
+  readonly pace?: Pace
+  /** The code is older than the running code. */
+  readonly goesBack?: boolean
+}
+
+/** Result of a run on one node. */
+export interface DeployReport {
+  readonly node: string
+  /** Generation of the new code. */
+  readonly generation: number
+  /** Workers that moved to a process with the new code. After a failure: those that could not return. */
+  readonly moved: number
+  /** New copies of commands. Absent: the code has no command. */
+  readonly copies?: number
+  /** Workers that stayed in a process with the old code. */
+  readonly left: number
+  /** Why the deploy stopped; null when the new code is active. */
+  readonly failure: string | null
+  readonly ms: number
+  /** The fingerprint of the new code. Absent: it is not known. */
+  readonly fingerprint?: number
+  /** The same for the old code. */
+  readonly oldFingerprint?: number
+  /** The deploy has stopped because the new code does not fit the stored states. */
+  readonly isOfStates?: boolean
+}
+
+export interface TrialInfo extends Plan {
   readonly id: string
   /** The node that leads the trial. `term` rises when another node takes over. */
   readonly leader: string
   readonly term: number
-  readonly nodes: readonly string[]
   /** Nodes that have failed or restarted meanwhile. They run what their disks have. */
   readonly lostNodes: readonly string[]
-  readonly generation: number
-  readonly durationMs: number
+  /** Nodes that a forced run has gone on without. They keep the old code. */
+  readonly leftBehind?: readonly { readonly id: string; readonly why: string }[]
   readonly stage: Stage
   /** Set if the code has neither workers nor tasks. `stop-first`: all its commands have that lifecycle. */
   readonly onlyCommands?: 'start-first' | 'stop-first'
@@ -211,7 +255,10 @@ export interface TrialInfo {
   readonly isFinal?: boolean
   /** Why the new code would have been undone after that. */
   readonly lateFinding?: Finding
-  /** The code of a push has passed, and has migrated states. The old processes stay until a front has tried the configuration. */
+  /**
+   * The run waits for its command. Code that has migrated states has passed its trial, and a front has yet to try the
+   * configuration. Or older code has loaded, and the fronts have yet to give up the newer pages.
+   */
   readonly awaitsFronts?: boolean
   /** What the new code has hardly met. */
   readonly unseen: readonly string[]
@@ -221,6 +268,8 @@ export interface TrialInfo {
   readonly migrated: readonly string[]
   /** The old code does worse after the undo than before the trial. */
   readonly relapse?: Finding
+  /** Of the nodes that have ended the run. Set when it is over. */
+  readonly reports?: readonly DeployReport[]
 }
 
 /** Where the workers and tasks that are under suspicion run. */
@@ -229,13 +278,16 @@ export interface Placements {
   readonly onNew: readonly string[]
   /** Classes and tasks of which a share runs the old code again, for comparison. */
   readonly compared: readonly string[]
+  readonly comparedCommands?: readonly string[]
 }
 
-/** The leader sends it to each node twice a second. */
+/** The leader sends it to each node in each round. */
 export interface TrialOrder extends Placements {
   readonly info: TrialInfo
-  /** The first node has tried the new code on all stored states, so the others may start it. */
+  /** A node has tried the new code on all stored states. In a trial, the other nodes start it only then. */
   readonly isChecked: boolean
+  /** See `heldNodes`. */
+  readonly heldNodes?: readonly string[]
 }
 
 export interface MemoryUse {
@@ -251,11 +303,15 @@ export interface NodeReport {
   readonly reached?: Stage
   /** Why the new code cannot run on the node, or that an operator has cancelled the trial. */
   readonly failure?: string
+  /** See `DeployReport`. */
+  readonly isOfStates?: boolean
+  /** Set when the node has ended the run. */
+  readonly result?: DeployReport
   /** See `TrialInfo`. */
   readonly isFinal?: boolean
   /** The push has a configuration that no front has tried yet. */
   readonly awaitsFronts?: boolean
-  /** The push asks for more time in this stage, because a run of `push.check` has failed. */
+  /** See `Migrations.isHeld`. */
   readonly isHeld?: boolean
   readonly hasStoreTrouble: boolean
   /** Its other moves are done, and the remaining moves wait for running responses. */
@@ -282,19 +338,32 @@ export const EMPTY_REPORT: Omit<NodeReport, 'node' | 'follows'> = {
 
 export type Side = 'old' | 'new'
 
+export interface CommandFacts {
+  readonly name: string
+  /** On the node. */
+  readonly copies: number
+  /** The old release lacks it. */
+  readonly isAdded: boolean
+  /** Its old copies do not run beside the new ones. */
+  readonly stopsFirst: boolean
+}
+
 /** What a node knows when it has started the new code. */
 export interface ReleaseFacts {
   readonly fingerprint?: number | undefined
+  /** The node has tried the code only on the stored states of its own workers. */
+  readonly ownStatesOnly?: boolean
   readonly classes: readonly string[]
   readonly tasks: readonly string[]
+  readonly commands: readonly CommandFacts[]
   /** Classes with a new version: their workers cannot return to the old code. */
   readonly oneWay: readonly string[]
   /** See `TrialInfo`. */
   readonly migrated: readonly string[]
-  /** Classes whose workers a move restarts, so that no probe moves them. Absent: the node runs 0.7.0. */
-  readonly applications?: readonly string[]
-  /** Classes and tasks that the old release lacks. Absent: the node runs 0.7.0. */
-  readonly added?: readonly string[]
-  /** Commands, which count as tasks, whose old copies do not run beside the new ones. Absent before 0.9.0. */
-  readonly stoppingFirst?: readonly string[]
+  /** Classes whose workers a move restarts, so that no probe moves them. */
+  readonly applications: readonly string[]
+  /** Classes and tasks that the old release lacks. */
+  readonly added: readonly string[]
+  /** A cold pool would not keep up with the present requests. */
+  readonly hasHeavyTasks?: boolean
 }

@@ -2,7 +2,7 @@ import { setImmediate as tick } from 'node:timers/promises'
 import t from 'tap'
 import type { WorkerId } from '../../src/base/identity.ts'
 import { realWorld } from '../../src/base/world.ts'
-import { DeployMoves, Stop } from '../../src/node/deploy/deploy-moves.ts'
+import { DeployMoves } from '../../src/node/deploy/deploy-moves.ts'
 import type { HostProcess } from '../../src/node/processes/host-process.ts'
 import { OpenWorkers } from '../../src/node/processes/open-workers.ts'
 import { until } from '../helpers/until.ts'
@@ -38,7 +38,6 @@ async function orderOf(run: (moves: DeployMoves) => Promise<unknown>): Promise<s
 }
 
 t.test('workers in use get the other code before idle workers', async (t) => {
-  t.same(await orderOf((moves) => moves.all(NEW, new Stop())), ['busy', 'newer', 'older'])
   t.same(await orderOf((moves) => moves.these(moves.old(2), NEW)), ['busy', 'older', 'newer'])
 })
 
@@ -46,7 +45,7 @@ t.test('workers in use get the other code before idle workers', async (t) => {
 async function mostMovesOf(hangsFrom: number): Promise<number> {
   let [begun, running, most] = [0, 0, 0]
   const figuresOf = (name: string) =>
-    begun >= hangsFrom && /\/\d$/.test(name)
+    begun >= hangsFrom && /\/9\d$/.test(name)
       ? { cannotMove: 'a turn has run for 2 s', hasLongWork: true }
       : { cannotMove: begun > 0 ? 'it is moving to n1' : undefined, staysFor: 'response' }
   const old = { generation: 1, workers: { ...workers, get: figuresOf } } as unknown as HostProcess
@@ -68,7 +67,8 @@ async function mostMovesOf(hangsFrom: number): Promise<number> {
     isForced: () => false,
     mayDeferTests: () => true,
   }
-  await new DeployMoves({ open, mover, hosts, world } as never, init).all(NEW, new Stop())
+  const moves = new DeployMoves({ open, mover, hosts, world } as never, init)
+  await moves.these(moves.old(2), NEW)
   return most
 }
 
@@ -99,10 +99,11 @@ t.test('a rollback goes on when turns begin to hang in all its places for moves'
     mayDeferTests: () => true,
   }
   const moves = new DeployMoves({ open, mover, hosts, world: realWorld } as never, init)
-  const moved = moves.all(NEW, new Stop())
+  const moved = moves.these(moves.old(2), NEW)
   await until('the second move passes the first', () => begun.length === 2)
   hung.resolve()
-  t.equal(await moved, 2)
+  await moved
+  t.equal(moves.count, 2)
 })
 
 t.test('slow turns never take all places for moves on the way back', async (t) => {
@@ -128,10 +129,11 @@ t.test('slow turns never take all places for moves on the way back', async (t) =
     mayDeferTests: () => true,
   }
   const moves = new DeployMoves({ open, mover, hosts, world: realWorld } as never, init)
-  const moved = moves.all(NEW, new Stop())
+  const moved = moves.these(moves.old(2), NEW)
   await until('the quick worker has moved', () => moves.old(2).length === 100)
   isSlow = false
   ended.resolve()
   await until('all workers have moved', () => moves.old(2).length === 0)
-  t.equal(await moved, 101)
+  await moved
+  t.equal(moves.count, 101)
 })

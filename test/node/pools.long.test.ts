@@ -130,7 +130,7 @@ t.test('a pool whose first requests wait is not warm, although it uses no CPU ti
   ask(pools).catch(() => undefined)
   await until('the request waits', () => pools.stats.requests === 1 && pools.stats.cpu < 0.1)
   skipsWaits = true
-  await pools.untilWarm()
+  await pools.untilWarm(pools.current!)
   skipsWaits = false
   t.ok(waitedMs > 4_000, `it has waited for ${waitedMs} ms`)
 })

@@ -4,15 +4,12 @@ import { pino } from 'pino'
 import t, { type Test } from 'tap'
 import type { WorkerId } from '../../src/base/identity.ts'
 import { realWorld } from '../../src/base/world.ts'
-import { Deploy } from '../../src/node/deploy/deploy.ts'
 import { NewerCode } from '../../src/node/deploy/newer-code.ts'
 import { PrintedLines } from '../../src/node/printed-lines.ts'
 import type { HostProcess } from '../../src/node/processes/host-process.ts'
 import { HostWatch } from '../../src/node/processes/host-watch.ts'
 import { IsolatedHosts } from '../../src/node/processes/isolated-hosts.ts'
-import { OpenWorkers } from '../../src/node/processes/open-workers.ts'
 import type { PrintedLine } from '../../src/wire/printed.ts'
-import { noCopies } from '../simulator/pushes/no-copies.ts'
 
 const ROUND_MS = 100
 
@@ -155,26 +152,7 @@ t.test('continues with the lines of a restarted node', async (t) => {
 })
 
 t.test('a deploy gets a new generation while no process runs, as in `aries dev`', async (t) => {
-  const begin = () => Promise.reject(new Error('this test starts none'))
-  const processes = {
-    hosts: { all: [], generation: 1, begin, serving: [], giveUp() {} },
-    pools: { all: [] },
-  }
-  const deps = {
-    ...processes,
-    newerCode: new NewerCode({ ...processes, migrations() {} } as never, undefined as never),
-    images: { bundle() {}, settle() {}, read() {}, releases: { pin() {} } },
-    member: { announce() {} },
-    failedTurns: { begins() {} },
-    slowTurns: { begins() {} },
-    copies: noCopies(),
-    open: new OpenWorkers(),
-    world: realWorld,
-    log: pino({ level: 'silent' }),
-  }
-  const init = { config: () => ({ host: {}, classes: new Map(), tasks: new Map() }) }
-  for (const requested of [0, 1]) {
-    const report = await new Deploy(deps as never, init as never).run(requested)
-    t.match(report, { generation: 2, failure: /starts none/ })
-  }
+  const processes = { hosts: { all: [], generation: 1 }, pools: { all: [] } }
+  const newerCode = new NewerCode({ ...processes, migrations() {} } as never, undefined as never)
+  t.same([newerCode.beginDeploy(0), newerCode.beginDeploy(1)], [2, 2])
 })

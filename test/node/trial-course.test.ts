@@ -1,6 +1,6 @@
 /** The rules of a trial that need no drawn traffic. */
 import t from 'tap'
-import { Course } from '../../src/node/trial/course.ts'
+import { Course } from '../../src/node/deploy/course.ts'
 import { firstShare } from '../../src/node/trial/first-share.ts'
 import {
   CANCELLED,
@@ -12,7 +12,16 @@ import {
 } from '../../src/wire/trial.ts'
 
 const MEBIBYTE = 2 ** 20
-const RELEASE = { fingerprint: 1, classes: ['room'], tasks: [], oneWay: [], migrated: [] }
+const RELEASE = {
+  fingerprint: 1,
+  classes: ['room'],
+  tasks: [],
+  commands: [],
+  oneWay: [],
+  migrated: [],
+  added: [],
+  applications: [],
+}
 
 type Script = (at: { node: string; stage: string; nowMs: number }) => Partial<NodeReport> | false
 

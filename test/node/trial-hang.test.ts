@@ -15,7 +15,7 @@ function reasonAfter(
   const verdict = new Verdict()
   const talliesOf = (counts: Partial<Tally> | undefined): Tally[] =>
     counts
-      ? [{ name: 'command:web', kind: 'task', ...noTurns(), durations: [counts.turns!], ...counts }]
+      ? [{ name: 'web', kind: 'command', ...noTurns(), durations: [counts.turns!], ...counts }]
       : []
   for (let second = 0; second < 30; second++) {
     const tallies = {

@@ -1,5 +1,5 @@
 import t from 'tap'
-import { Course } from '../../src/node/trial/course.ts'
+import { Course } from '../../src/node/deploy/course.ts'
 import { EMPTY_REPORT, type NodeReport, type Stage, type TrialInfo } from '../../src/wire/trial.ts'
 
 const reportOf = (node: string, stage: Stage): NodeReport => ({

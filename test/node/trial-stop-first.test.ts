@@ -11,7 +11,7 @@ import {
   type Tally,
 } from '../../src/wire/trial.ts'
 
-const NAME = 'command:web'
+const NAME = 'web'
 const FOLLOWS = { leader: 'n1', term: 1, stage: 'tasks' } as const
 const ROUND_MS = 500
 const TRIAL_MS = 60_000
@@ -33,7 +33,7 @@ function isConvicted(seed: number, story: Story): boolean {
   const usual = seed % 4 === 0 ? 0 : between(random, 0.001, 0.05)
   const change = story(random, usual)
   const tallyOf = ({ fails = usual, slows = 1, traffic = 1 }): Tally => {
-    const tally: Tally = { name: NAME, kind: 'task', ...noTurns() }
+    const tally: Tally = { name: NAME, kind: 'command', ...noTurns() }
     for (; tally.turns < perRound * traffic; tally.turns++) {
       const bucket = bucketOf(slows * between(random, 4, 25))
       addDuration(tally, bucket, 1)
@@ -51,7 +51,7 @@ function isConvicted(seed: number, story: Story): boolean {
       isChanging: nowMs === 0,
       mayProbe: nowMs <= TRIAL_MS,
       oneWay: [],
-      stoppingFirst: [NAME],
+      commands: [{ name: NAME, copies: 1, isAdded: false, stopsFirst: true }],
     }
     return verdict.round([report], circumstances, nowMs) !== undefined
   }

@@ -1,5 +1,5 @@
 import t from 'tap'
-import { Participant } from '../../src/node/trial/participant.ts'
+import { Participant } from '../../src/node/deploy/participant.ts'
 
 t.test('a node in a trial reports its wait for responses also while probes move', async (t) => {
   const counts = { done: 0 }

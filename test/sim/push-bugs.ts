@@ -11,10 +11,10 @@ export const PUSH_BUGS: readonly Bug[] = [
   },
   {
     name: 'a release is accepted while the nodes undo its code, because its routes have passed',
-    file: 'cli/deploy/trial.ts',
-    in: 'trialOfPush',
+    file: 'node/deploy/watch.ts',
+    in: 'watchRun',
     instead:
-      '(original, client, plan, watch) => original(client, plan, { ...watch, onUndoing() {} })',
+      '(original, client, begun, watch) => original(client, begun, { ...watch, onUndoing() {} })',
   },
   {
     name: 'the ledger forgets which code has migrated states',
@@ -37,8 +37,8 @@ export const PUSH_BUGS: readonly Bug[] = [
   },
   {
     name: 'a rollback takes the workers back before the tasks',
-    file: 'releases/command/switch-code.ts',
-    in: 'switchCode',
+    file: 'node/deploy/runs.ts',
+    in: 'Runs.start',
     instead: '(original, plan) => original({ ...plan, goesBack: false })',
   },
   {
@@ -49,8 +49,8 @@ export const PUSH_BUGS: readonly Bug[] = [
   },
   {
     name: 'a release is accepted without its last check',
-    file: 'releases/command/change.ts',
-    in: 'Change.#checkStaged',
+    file: 'releases/command/check-stages.ts',
+    in: 'CheckStages.staged',
     instead: 'async () => {}',
   },
 ]

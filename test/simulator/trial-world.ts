@@ -1,6 +1,6 @@
 /** Draws a service with its traffic and troubles, and runs a trial on it with the real `Course`. */
 import { type Random, seededRandom } from '../../src/base/world.ts'
-import { Course } from '../../src/node/trial/course.ts'
+import { Course } from '../../src/node/deploy/course.ts'
 import { firstShare } from '../../src/node/trial/first-share.ts'
 import {
   addDuration,
@@ -263,7 +263,15 @@ export function runTrial(
   const names = Object.keys(TROUBLES).filter(() => !fault && random.next() < 0.3)
   const troubles = names.map((name) => TROUBLES[name]!(random))
   const oneWay = !fault && random.next() < 0.1 ? ['room'] : []
-  const release = { classes: ['room'], tasks: hasTask ? ['page'] : [], oneWay, migrated: [], added }
+  const release = {
+    classes: ['room'],
+    tasks: hasTask ? ['page'] : [],
+    commands: [],
+    applications: [],
+    oneWay,
+    migrated: [],
+    added,
+  }
   const id = `${seed}`
   const [seen, hasFailed] = [new Set<string>(), new Set<string>()]
   const pick = (salt: string): Set<string> =>

@@ -1,12 +1,12 @@
 import { Readable } from 'node:stream'
 import type { Dispatcher } from 'undici'
 import type { ClusterInfo, ClusterMember } from '../../admin/api.ts'
-import { methodAndPath, type Operation } from '../../admin/operation.ts'
+import { type Operation, requestOf } from '../../admin/operation.ts'
 import {
-  type Named,
+  type AdminCalls,
+  type Given,
   OPERATIONS,
   type OperationName,
-  type ParamsOf,
   type PathParamsOf,
   type ResultOf,
 } from '../../admin/operations.ts'
@@ -88,15 +88,8 @@ const READ_TIMEOUT_MS = 15_000
 /** Enough for a cluster of a million workers. Limits the memory that a faulty server can fill. */
 const ANSWER_BYTES_MAX = 512 * 1024 * 1024
 
-/** The parameters of an operation, as a client gives them. Those that are undefined are not sent. */
-type Given<N extends OperationName> = PathParamsOf<N> & {
-  readonly [K in keyof ParamsOf<N>]?:
-    | (N extends Named<{ http: `GET ${string}` }> ? string | number | boolean : ParamsOf<N>[K])
-    | undefined
-}
-
 /** Client of the admin API of one front or node. Throws the errors that it answers, or `ARIES_E_ADMIN_UNREACHABLE`. */
-export class AdminClient {
+export class AdminClient implements AdminCalls {
   /** The members whose part a response has lacked. */
   readonly missing = new Set<string>()
   readonly #address: string
@@ -231,8 +224,6 @@ export class AdminClient {
   }
 }
 
-export type AdminCalls = Pick<AdminClient, 'call'>
-
 interface AdminRequest extends Omit<Dispatcher.RequestOptions, 'origin'> {
   readonly isFile?: boolean
 }
@@ -297,28 +288,6 @@ async function using<T>(client: AdminClient, ask: (client: AdminClient) => Promi
     return await ask(client)
   } finally {
     await client.close()
-  }
-}
-
-/** Parameters that the path does not name go into the JSON body if there is one, else into the query. */
-function requestOf(operation: Operation, params: object = {}): AdminRequest {
-  const [method, pattern] = methodAndPath(operation)
-  const left = new Map(Object.entries(params).filter(([, value]) => value !== undefined))
-  const path = pattern.replace(/\{(\w+)\}/g, (_, name: string) => {
-    const value = left.get(name)
-    left.delete(name)
-    return encodeURIComponent(value)
-  })
-  const { upload } = operation
-  if (method === 'POST' && upload === undefined) {
-    const body = JSON.stringify(Object.fromEntries(left))
-    return { method, path, headers: { 'content-type': 'application/json' }, body }
-  }
-  const query = new URLSearchParams([...left]).toString()
-  return {
-    method,
-    path: query === '' ? path : `${path}?${query}`,
-    ...(upload && { headers: { 'content-type': upload } }),
   }
 }
 

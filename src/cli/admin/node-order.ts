@@ -1,7 +1,7 @@
+import type { AdminCalls } from '../../admin/operations.ts'
 import { AriesError } from '../../base/errors.ts'
 import { compareNaturally } from '../../base/natural-order.ts'
 import { remark } from '../terminal/output.ts'
-import type { AdminCalls } from './client.ts'
 
 /** The named nodes in the given order, or all live nodes. Throws when a named node or all nodes are not alive. */
 export async function nodesInOrder(

@@ -1,22 +1,10 @@
 /** What the commands that change a cluster say about running responses. */
+
+import type { AdminCalls } from '../../admin/operations.ts'
 import { count, harmless } from '../../admin/text.ts'
-import { delayOf } from '../../wire/copies.ts'
-import { type NodeStatusInfo, type ResponsesInfo, WAITING } from '../../wire/rpc.ts'
+import type { ResponsesInfo } from '../../wire/rpc.ts'
 import type { Aborted } from '../../wire/slow-turns.ts'
 import { remark } from '../terminal/output.ts'
-import type { AdminCalls } from './client.ts'
-
-/** What a node waits for, as a line of progress. */
-export function waitText(status: NodeStatusInfo | undefined): string | undefined {
-  const note = status?.notes.find((each) => each.startsWith(WAITING))
-  return note?.replace('it', status!.id)
-}
-
-/** Why a new copy on the node is not ready yet, as a line of progress. */
-export function delayText(status: NodeStatusInfo | undefined): string | undefined {
-  const delay = delayOf(status?.copies)
-  return delay && harmless(`${status!.id} waits for ${delay}`)
-}
 
 /** Call it before a change. The returned function names what was cut or aborted since, and the responses that still run. */
 export async function watchResponses(client: AdminCalls): Promise<() => Promise<void>> {
@@ -24,6 +12,7 @@ export async function watchResponses(client: AdminCalls): Promise<() => Promise<
   const ask = (): Promise<readonly ResponsesInfo[]> => client.call('responses').catch(() => [])
   const before = new Map((await ask()).map((info) => [info.node, info]))
   return async () => {
+    if (before.size === 0) return
     let isFinishing = false
     for (const { node, cut: total, aborted, finishing, finishTimeoutMs, leftMs } of await ask()) {
       const earlier = before.get(node)

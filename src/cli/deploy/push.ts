@@ -1,4 +1,4 @@
-/** Gives the commands of `src/releases/` the terminal, the cluster key and the deploy. */
+/** Gives the commands of `src/releases/` the terminal and the cluster key. */
 import { dirname } from 'node:path'
 import { harmless } from '../../admin/text.ts'
 import { AriesError, toAriesError } from '../../base/errors.ts'
@@ -6,13 +6,13 @@ import { serviceUserOf, useServiceConfig } from '../../config/service.ts'
 import { AdminClient } from '../admin/client.ts'
 import { localKeys, localOrMemberKeys } from '../admin/cluster-keys.ts'
 import { withDeadline } from '../admin/deadline.ts'
+import { watchResponses } from '../admin/running-work.ts'
 import { releasesCode } from '../members/releases.ts'
 import { confirm } from '../terminal/confirm.ts'
 import { type ConfigOptions, configFileOf, type FinishOptions } from '../terminal/options.ts'
 import { EXIT, ignoreClosedOutput, print, printJson, remark } from '../terminal/output.ts'
 import { onStopSignals } from '../terminal/signals.ts'
 import { buildCommandOf, runBuildCommand } from './build-project.ts'
-import { deployTools, type Tools } from './push-deploys.ts'
 
 interface Options extends FinishOptions, ConfigOptions {
   readonly yes?: boolean
@@ -27,9 +27,8 @@ interface Options extends FinishOptions, ConfigOptions {
 type Commands = Awaited<ReturnType<typeof commands>>
 type Output = Awaited<ReturnType<Commands['history']>>
 type Access = Parameters<Commands['rollback']>[1]
+type Tools = Parameters<Commands['rollback']>[2]
 
-/** Nodes are busy while they deploy, and a connection that comes late would undo the push. */
-const CONNECT_TIMEOUT_MS = 15_000
 /** Long enough to print an error. */
 const EXIT_MS = 500
 
@@ -93,26 +92,20 @@ async function change(
     },
     onSecond: () => process.exit(EXIT.failed),
   })
-  const clients = new Map<string, AdminClient>()
-  const clientAt = (admin: string): AdminClient => {
-    const terms = { keys: access.keys }
-    if (!clients.has(admin))
-      clients.set(admin, new AdminClient(admin, async () => terms, undefined, CONNECT_TIMEOUT_MS))
-    return clients.get(admin)!
-  }
-  const { remarkOnResponses, ...tools } = deployTools(clientAt, signal, say)
+  const keys = async () => ({ keys: access.keys })
+  const client = new AdminClient(options.admin, keys)
+  // Not awaited, because a node that hangs must not delay a rollback.
+  const watching = watchResponses(client)
   try {
     const ask = (question: string): Promise<boolean> => confirm(harmless(question), options.yes)
-    const keys = async () => ({ keys: access.keys })
     const output = await withDeadline(options, { isAddressed: () => true, keys }, () =>
       run(access, {
         remark: say,
         show: (line) => remark(harmless(line)),
         confirm: ask,
         signal,
-        ...tools,
       }),
-    ).finally(remarkOnResponses)
+    ).finally(async () => (await watching)())
     return show(output, options)
   } catch (error) {
     // After a takeover, an open question or the watch of a trial would keep the process alive.
@@ -121,7 +114,7 @@ async function change(
     throw error
   } finally {
     removeHandlers()
-    for (const client of clients.values()) void client.close()
+    void client.close()
   }
 }
 

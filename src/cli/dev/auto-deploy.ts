@@ -4,7 +4,7 @@ import { count } from '../../admin/text.ts'
 import { toAriesError } from '../../base/errors.ts'
 import type { Config } from '../../config/schema.ts'
 import { formatFile } from '../../config/text/problems.ts'
-import type { DeployReport } from '../../wire/rpc.ts'
+import { remark } from '../terminal/output.ts'
 import { CodeWatch } from './code-watch.ts'
 import type { ProjectBuild } from './project-build.ts'
 
@@ -111,18 +111,18 @@ export class AutoDeploy {
   /** Returns whether all nodes run the new code. */
   async #deploy(): Promise<boolean> {
     const { withClient } = await import('../admin/client.ts')
-    const { reportText, rollOut } = await import('../deploy/deploy.ts')
+    const { nodesInOrder } = await import('../admin/node-order.ts')
+    const { reportLines } = await import('../../node/deploy/texts.ts')
+    const { beginRun, watchRun } = await import('../../node/deploy/watch.ts')
     return withClient(this.#member, async (client) => {
-      const done: DeployReport[] = []
-      for await (const report of rollOut(client, undefined, { skipsWait: true })) {
-        if (report.failure !== null) {
-          this.#print(reportText(report, done))
-          return false
-        }
-        done.push(report)
-      }
-      this.#print(`deployed on ${count(done.length, 'node')}`)
-      return true
+      const nodes = await nodesInOrder(client, undefined)
+      if (nodes.length === 0) return true
+      const watch = { say: remark }
+      const begun = await beginRun(client, { nodes, durationMs: 0, pace: 'prompt' }, watch)
+      const { reports = [] } = await watchRun(client, begun, watch)
+      const failed = reports.filter(({ failure }) => failure !== null)
+      this.#print(reportLines(failed)[0] ?? `deployed on ${count(reports.length, 'node')}`)
+      return failed.length === 0
     })
   }
 }

@@ -1,6 +1,6 @@
 /** One generation of one command on this node: its seats, and how its copies have fared. */
 import { dirname, join } from 'node:path'
-import { commandUrl, devNodeOf } from '../../config/command-line.ts'
+import { devNodeOf } from '../../config/command-line.ts'
 import type { CommandConfig } from '../../config/schema/command.ts'
 import type { Config } from '../../config/schema.ts'
 import { withOutput } from '../../wire/copies.ts'
@@ -103,7 +103,7 @@ export class CommandCode {
   }
 
   #tallyOf(turns: TurnTotals): Tally {
-    return { ...turns, name: commandUrl(this.name), kind: 'task' }
+    return { ...turns, name: this.name, kind: 'command' }
   }
 
   #onCrash(end: CopyEnd): void {

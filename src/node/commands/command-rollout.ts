@@ -1,8 +1,7 @@
 /** The commands of one deploy on this node, from the start of their new copies until they are accepted or given up. */
 import { AriesError } from '../../base/errors.ts'
-import { commandUrl } from '../../config/command-line.ts'
 import type { Config } from '../../config/schema.ts'
-import type { Side, Tally } from '../../wire/trial.ts'
+import type { CommandFacts, Side, Tally } from '../../wire/trial.ts'
 import type { CommandCode } from './command-code.ts'
 import type { Copies, NextSet } from './copies.ts'
 
@@ -28,15 +27,13 @@ export class CommandRollout {
     }
   }
 
-  /** The names by which a trial knows the commands: all, those that the old code lacks, and those with `stop-first`. */
-  get names(): { all: string[]; added: string[]; stoppingFirst: string[] } {
-    const namesOf = (holds: (name: string) => boolean): string[] =>
-      this.#fresh.filter(({ name }) => holds(name)).map(({ name }) => commandUrl(name))
-    return {
-      all: namesOf(() => true),
-      added: namesOf((name) => !this.#old.some((old) => old.name === name)),
-      stoppingFirst: namesOf((name) => this.#copies.stopsFirst(name)),
-    }
+  get facts(): CommandFacts[] {
+    return this.#fresh.map(({ name, seats }) => ({
+      name,
+      copies: seats.length,
+      isAdded: !this.#old.some((old) => old.name === name),
+      stopsFirst: this.#copies.stopsFirst(name),
+    }))
   }
 
   /** The recent requests of the old code that will not run beside the new code. */
@@ -78,9 +75,8 @@ export class CommandRollout {
     await this.#untilReady()
   }
 
-  /** `shareOf`: gets the name that a trial knows. */
   share(shareOf: (name: string) => number): void {
-    this.#next.shareOf = (command) => shareOf(commandUrl(command))
+    this.#next.shareOf = shareOf
     this.#copies.round()
   }
 

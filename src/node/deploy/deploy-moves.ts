@@ -31,7 +31,7 @@ export interface DeployMovesDeps {
   readonly hosts: Hosts
   readonly open: OpenWorkers
   readonly mover: Mover
-  readonly waits: Pick<MoveWaits, 'begin' | 'isWaiting'>
+  readonly waits: Pick<MoveWaits, 'begin'>
   readonly world: World
 }
 
@@ -58,19 +58,25 @@ interface ClassTest {
   readonly isDeferred?: boolean
 }
 
-/** `moved`: the canaries that run the new code. `why`: the deploy has to stop. */
-type DeferredTest = Promise<{ readonly moved: number; readonly why: string | undefined }>
+/** Whether the new code does not fit the stored states. */
+export function isOfStates(code: ErrorCode | undefined): boolean {
+  return code !== undefined && FINAL_FAULTS.has(code)
+}
 
 /** Holds the reason why a deploy must stop. */
 export class Stop {
   why: string | undefined
-  /** The new code does not fit the stored states. */
-  isOfStates = false
+  #code: ErrorCode | undefined
 
   /** Only the first reason is kept. */
   because(why: string, code?: ErrorCode): void {
-    this.isOfStates ||= code !== undefined && FINAL_FAULTS.has(code)
+    this.#code ??= code
     this.why ??= why
+  }
+
+  throwIfStopped(): void {
+    if (this.why !== undefined)
+      throw new AriesError(this.#code ?? 'ARIES_E_WORKER_FAILED', this.why)
   }
 }
 
@@ -83,12 +89,14 @@ interface MovesTerms {
 
 /** Moves the workers of a node into a process with newer code. */
 export class DeployMoves {
+  /** The moves to newer code, less the moves back. */
+  count = 0
   readonly #deps: DeployMovesDeps
   readonly #init: DeployMovesInit
   /** The workers that are being moved. */
   readonly #moving = new Set<OpenEntry>()
-  /** By class: the tests that wait for a worker without a response. */
-  readonly #deferred = new Map<string, DeferredTest>()
+  /** By class: the tests that wait for a worker without a response. Each resolves with the reason if the deploy has to stop. */
+  readonly #deferred = new Map<string, Promise<string | undefined>>()
   /** The wait of the present stage, and what the earlier stages have waited. */
   #wait: MoveWait | undefined
   #spentMs = 0
@@ -98,28 +106,17 @@ export class DeployMoves {
     this.#init = init
   }
 
-  /** Whether nothing happens but the wait for running work. */
-  get onlyWaits(): boolean {
-    return this.#wait?.isWaiting === true && this.#moving.size === 0
-  }
-
   /** Like `beginWait`, for the next stage of the deploy. All stages share one `finishTimeoutMs`. */
-  beginStage(stop: Stop, whyNotWait?: () => string | undefined): MoveWait | undefined {
+  beginStage(stop: Stop): MoveWait | undefined {
     this.#spentMs += this.#wait?.waitedMs ?? 0
-    this.#wait = this.beginWait(stop, whyNotWait)
+    this.#wait = this.beginWait(stop)
     return this.#wait
   }
 
-  /** The responses that run now keep their workers in place, unless the deploy stops. `whyNotWait` stops a deploy that waits. */
-  beginWait(stop: Stop, whyNotWait?: () => string | undefined): MoveWait | undefined {
-    const { waits } = this.#deps
-    const isWanted = (): boolean => {
-      if (!this.#init.mayWait()) return false
-      const why = waits.isWaiting ? whyNotWait?.() : undefined
-      if (why !== undefined) stop.because(why)
-      return stop.why === undefined
-    }
-    return waits.begin(isWanted, { spentMs: this.#spentMs })
+  /** The responses that run now keep their workers in place, unless the deploy stops. */
+  beginWait(stop: Stop): MoveWait | undefined {
+    const isWanted = (): boolean => this.#init.mayWait() && stop.why === undefined
+    return this.#deps.waits.begin(isWanted, { spentMs: this.#spentMs })
   }
 
   /** Workers in processes of an older generation. */
@@ -130,16 +127,15 @@ export class DeployMoves {
 
   /**
    * Moves one worker of each class first. One that does not start goes back, and a second one tries. If that
-   * fails too, the deploy stops and all go back. Returns how many run the new code in the end.
+   * fails too, the deploy stops and all go back.
    *
-   * A class whose workers all send responses is tested later if other workers would wait for it: see `afterTests`.
-   * `othersWait`: those of other nodes would.
+   * A class whose workers all send responses is tested later, because the other workers would wait for it: see `afterTests`.
    */
   async canaries(
     classes: Canary[][],
     host: HostProcess,
-    { stop, wait, othersWait = false }: Pick<ClassTest, 'stop' | 'wait'> & { othersWait?: boolean },
-  ): Promise<number> {
+    { stop, wait }: Pick<ClassTest, 'stop' | 'wait'>,
+  ): Promise<void> {
     const tried: OpenEntry[] = []
     const tryAll = async (some: Canary[][]): Promise<void> => {
       const busy: Canary[][] = []
@@ -154,9 +150,7 @@ export class DeployMoves {
         },
       )
       if (!wait || busy.length === 0) return
-      const names = new Set(busy.map(([first]) => first!.id.class))
-      const hasOthers = this.old(host.generation).some(({ id }) => !names.has(id.class))
-      if (this.#init.mayDeferTests() && (othersWait || hasOthers))
+      if (this.#init.mayDeferTests())
         for (const workers of busy) this.#defer(workers, host, stop, wait)
       else
         await Promise.all(busy.map((each) => this.#tryFirstFree(each, host, { stop, tried, wait })))
@@ -182,17 +176,16 @@ export class DeployMoves {
     return this.#deferred.size > 0
   }
 
-  /** Resolves when the deferred tests have ended, with the number of workers that they have moved. */
-  async afterTests(): Promise<number> {
-    const results = await Promise.all(this.#deferred.values())
-    return results.reduce((sum, { moved }) => sum + moved, 0)
+  async afterTests(): Promise<void> {
+    await Promise.all(this.#deferred.values())
   }
 
   #defer(workers: readonly Canary[], host: HostProcess, stop: Stop, wait: MoveWait): void {
     const tried: OpenEntry[] = []
     const test = this.#tryFirstFree(workers, host, { stop, tried, wait, isDeferred: true })
       .catch((error) => stop.because(toAriesError(error).message))
-      .then(async () => ({ moved: await this.#settle(tried, stop), why: stop.why }))
+      .then(() => this.#settle(tried, stop))
+      .then(() => stop.why)
     this.#deferred.set(workers[0]!.id.class, test)
   }
 
@@ -201,7 +194,7 @@ export class DeployMoves {
     const test = this.#deferred.get(id.class)
     if (!test) return
     await stepAside(
-      test.then(({ why }) => {
+      test.then((why) => {
         if (why !== undefined) stop.because(why)
       }),
     )
@@ -241,62 +234,15 @@ export class DeployMoves {
     await this.#tryClass(workers.slice(0, canaries.length), host, test)
   }
 
-  /** The canaries go back if the deploy stops. Returns how many run the new code. */
-  async #settle(tried: readonly OpenEntry[], stop: Stop): Promise<number> {
+  /** The canaries go back if the deploy stops. */
+  async #settle(tried: readonly OpenEntry[], stop: Stop): Promise<void> {
     const { hosts, open } = this.#deps
-    let moved = 0
     for (const worker of tried) {
       if (stop.why !== undefined) await this.#moveBack(worker)
       const now = open.get(worker.id)?.host
-      if (now && now !== worker.host) moved++
       worker.host.staysWhenEmpty = false
       hosts.workerOpenedOrClosed(worker.host, now === worker.host)
     }
-    return moved
-  }
-
-  /** Moves every worker of an older generation, several at a time. Returns how many were moved. */
-  async all(host: HostProcess, stop: Stop, wait?: MoveWait): Promise<number> {
-    const { mover } = this.#deps
-    let moved = 0
-    let queue = waitingLast(busyLast(this.old(host.generation)))
-    /** Names of the workers that are being moved. */
-    const busy = new Set<string>()
-    const next = (): OpenEntry | undefined => {
-      if (stop.why !== undefined) return undefined
-      // The next pass finds workers that arrived meanwhile, from another node or by a request.
-      if (queue.length === 0) {
-        queue = this.old(host.generation).filter(({ id }) => !busy.has(formatWorkerId(id)))
-      }
-      return queue.pop()
-    }
-    const { clock } = this.#deps.world
-    let [places, countedMs] = [this.#concurrencyOf(queue), clock.nowMs()]
-    // In a rollback, further turns may begin to hang at any time.
-    const concurrency = (): number => {
-      if (this.#init.mayWait() || clock.nowMs() - countedMs < RECOUNT_MS) return places
-      places = this.#concurrencyOf(this.old(host.generation))
-      countedMs = clock.nowMs()
-      return places
-    }
-    const moveOne = async (worker: OpenEntry, stepAside: StepAside): Promise<void> => {
-      const { id } = worker
-      const name = formatWorkerId(id)
-      busy.add(name)
-      await this.#untilTested(worker, stop, stepAside)
-      await this.#untilFree(worker, stop, wait, stepAside)
-      while (this.#lacksPlace(worker)) await stepAside(sleep(clock, RECOUNT_MS))
-      if (stop.why !== undefined) return
-      const stays = await this.#move(worker, host, async () => {
-        if (await mover.closeUndeclared(id)) return
-        await mover.moveInto(await this.#successor(worker, host), id, 'deploy', wait)
-        moved++
-      })
-      if (stays !== undefined) stop.because(`${name} did not move: ${stays}`)
-      busy.delete(name)
-    }
-    await workWithWaits(concurrency, next, moveOne, { clock, everyMs: RECOUNT_MS })
-    return moved
   }
 
   /** Moves these workers to the code of `host`, which may be the older one. Returns why some have stayed, by their names. */
@@ -307,17 +253,26 @@ export class DeployMoves {
   ): Promise<Map<string, string>> {
     const { mover } = this.#deps
     const stayed = new Map<string, string>()
-    const queue = busyLast(workers.toReversed())
+    const queue = waitingLast(busyLast(workers.toReversed()))
     const isOver = (): boolean => stop.why !== undefined || (endsAtFailure && stayed.size > 0)
-    const concurrency = isUrgent ? URGENT_CONCURRENCY : this.#concurrencyOf(workers)
+    const { clock } = this.#deps.world
+    let [places, countedMs] = [this.#concurrencyOf(workers), clock.nowMs()]
+    // In a rollback, further turns may begin to hang at any time.
+    const concurrency = (): number => {
+      if (isUrgent) return URGENT_CONCURRENCY
+      if (this.#init.mayWait() || clock.nowMs() - countedMs < RECOUNT_MS) return places
+      places = this.#concurrencyOf(this.old(host.generation))
+      countedMs = clock.nowMs()
+      return places
+    }
     await workWithWaits(
-      () => concurrency,
+      concurrency,
       () => (isOver() ? undefined : queue.pop()),
       async (worker, stepAside) => {
         const { id } = worker
         if (!isUrgent) await this.#untilTested(worker, stop, stepAside)
         await this.#untilFree(worker, stop, wait, stepAside)
-        while (this.#lacksPlace(worker)) await stepAside(sleep(this.#deps.world.clock, RECOUNT_MS))
+        while (this.#lacksPlace(worker)) await stepAside(sleep(clock, RECOUNT_MS))
         if (isOver()) return
         const why = await this.#move(worker, host, async () => {
           if (!(await mover.closeUndeclared(id)))
@@ -325,6 +280,7 @@ export class DeployMoves {
         })
         if (why !== undefined) stayed.set(formatWorkerId(id), why)
       },
+      { clock, everyMs: RECOUNT_MS },
     )
     return stayed
   }
@@ -477,6 +433,8 @@ export class DeployMoves {
       if (host.port === 0) return 'the new host process has ended'
       try {
         await move()
+        const now = open.get(id)?.host ?? from
+        this.count += Math.sign(now.generation - from.generation)
         return undefined
       } catch (error) {
         const { code, message } = toAriesError(error)

@@ -13,13 +13,7 @@ import type { OpenEntry } from '../processes/open-workers.ts'
 import type { PoolProcess } from '../processes/pool-process.ts'
 import type { Pools } from '../processes/pools.ts'
 import { type CanariesDeps, type Canary, findCanaries } from './canaries.ts'
-import {
-  DeployMoves,
-  type DeployMovesDeps,
-  hasLongWork,
-  hasResponse,
-  Stop,
-} from './deploy-moves.ts'
+import { DeployMoves, type DeployMovesDeps, hasLongWork, hasResponse } from './deploy-moves.ts'
 import type { FailedTurns } from './failed-turns.ts'
 import { Hurry, type HurryDeps } from './hurry.ts'
 import type { NewerCode, NewerCodeDeps } from './newer-code.ts'
@@ -61,10 +55,8 @@ export class Rollout {
   readonly held = new Set<string>()
   /** What is going on, for `aries status`. */
   note: string | undefined
-  /** See `Deploy.cancel`. */
+  /** The run no longer waits for its copies, unless it is final. */
   isCancelled = false
-  /** See `giveWay`. */
-  givesWay = false
   /** Known after `start`. */
   fingerprint: number | undefined
   oldFingerprint: number | undefined
@@ -148,7 +140,6 @@ export class Rollout {
   /** Another deploy is waiting, and is urgent. A test of all stored states could keep that deploy waiting for hours. */
   giveWay(): void {
     const { hosts, pools } = this.#deps
-    this.givesWay = true
     this.hurry()
     if (this.#hasStarted) return
     for (const host of hosts.all) if (host.generation === this.generation) hosts.discard(host)
@@ -233,7 +224,7 @@ export class Rollout {
     copiesReady.catch(() => undefined)
     try {
       const host = await this.startHost()
-      await this.#checkStoredStates(host, ownStatesOnly)
+      await this.checkStoredStates(host, ownStatesOnly)
       // The check calls workers that run the old code.
       const migrated = (await this.briefly(host.call('check-deploy'))) ?? []
       const pool = await pools.begin(generation)
@@ -273,7 +264,8 @@ export class Rollout {
     await Promise.all(Array.from({ length }, () => hosts.begin(generation, this.#loadTimeoutMs)))
   }
 
-  async #checkStoredStates(next: HostProcess, ownStatesOnly: boolean): Promise<void> {
+  async checkStoredStates(next: HostProcess, ownStatesOnly: boolean): Promise<void> {
+    this.oneWay.length = 0
     const { node } = this.#init
     const { classes, move } = this.#init.config()
     const check = { node, next, ownStatesOnly, held: this.held, concurrency: move.concurrency }
@@ -330,7 +322,7 @@ export class Rollout {
     code.accepted(this.fingerprint)
     // Workers may arrive in an old process at the last moment.
     const empty = async (): Promise<void> => {
-      await this.moves.all(host, new Stop())
+      await this.moves.these(this.moves.old(this.generation), host)
     }
     for (const old of hosts.serving)
       if (old.generation < this.generation) hosts.outdate(old, { empty })
@@ -344,14 +336,12 @@ export class Rollout {
   }
 
   /** New workers open in `before` again. New hosts end unless workers are left in them. */
-  giveUp(before: HostProcess | undefined, { hasServed = false } = {}): void {
+  giveUp(before: HostProcess | undefined): void {
     const { hosts, pools, open, images, code, newerCode } = this.#deps
     this.#direction = undefined
     this.commands.giveUp()
     for (const pool of pools.all) {
-      if (pool.generation !== this.generation || pool.retiring) continue
-      if (hasServed || pool === pools.current) pools.withdraw(pool)
-      else pools.discard(pool)
+      if (pool.generation === this.generation && !pool.retiring) pools.withdraw(pool)
     }
     hosts.giveUp(this.generation, before)
     // Includes processes that an earlier deploy left behind and that this one has emptied.

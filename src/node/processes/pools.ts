@@ -144,15 +144,15 @@ export class Pools extends Supervisor<PoolMethods, PoolProcess> {
     return (this.current?.stats ?? IDLE).cpu < WARM.cores
   }
 
-  /** Resolves when the current process has become warm or has no requests, or after some seconds. */
-  async untilWarm(): Promise<void> {
+  /** Resolves when the process has become warm or has no requests, or after some seconds. */
+  async untilWarm(pool: PoolProcess): Promise<void> {
     for (let checks = 0; checks < WARM.checksMax; checks++) {
-      const { completed, failed } = this.current?.stats ?? IDLE
+      const { completed, failed } = pool.stats
       const { requests, requestsPerSecond } = this.stats
       if (completed + failed >= WARM.requests || requests + requestsPerSecond === 0) return
       await sleep(this.deps.world.clock, WARM.checkMs)
       // A process that waits, for example for its first connection to a database, also uses little CPU time.
-      const own = this.current?.stats ?? IDLE
+      const own = pool.stats
       if (this.stats.cpu < WARM.cores && own.requests <= own.completed + own.failed) return
     }
   }
@@ -162,7 +162,7 @@ export class Pools extends Supervisor<PoolMethods, PoolProcess> {
    * two of its reports, or after some seconds.
    */
   async untilUnused(old: PoolProcess | undefined): Promise<void> {
-    if (!old || old === this.current) return
+    if (!old) return
     const begun = ({ completed, failed, requests }: PoolStats): number =>
       completed + failed + requests
     // The report that is at hand is from before the change.

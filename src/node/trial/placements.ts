@@ -16,7 +16,14 @@ export function placementsOf(groups: readonly Group[], nowMs: number): Placement
       ({ probe }) => probe && !probe.isOfNewWork && nowMs - probe.beganMs >= COMPARED_AFTER_MS,
     ),
   )
-  return { onOld: on('old'), onNew: on('new'), compared: compared.map(({ name }) => name) }
+  const namesOf = (areCommands: boolean): string[] =>
+    compared.flatMap(({ kind, name }) => ((kind === 'command') === areCommands ? name : []))
+  return {
+    onOld: on('old'),
+    onNew: on('new'),
+    compared: namesOf(false),
+    comparedCommands: namesOf(true),
+  }
 }
 
 /** Whether a probe already chooses the code of the worker. */

@@ -105,7 +105,7 @@ export interface Origin {
 
 interface ProbeInit {
   /** Each request for a task draws its code by chance, so the requests count as independent. */
-  readonly isTask: boolean
+  readonly isStateless: boolean
   /** The workers cannot return to the old code. */
   readonly isOneWay: boolean
   /** The old code does not run meanwhile, so only its past can be compared. */
@@ -228,7 +228,7 @@ export class Probe {
   /** Whether more of the workers with the new code are bad than of those with the old, in the same time. */
   #isWidespread(): boolean {
     if (!this.#isWorse(this.#totals.new, this.#totals.old)) return false
-    if (this.#init.isTask) return true
+    if (this.#init.isStateless) return true
     // A stray bad turn does not make a worker bad.
     const isBad = ({ rate }: Share): boolean => toleratedRate(rate) >= this.#totals.new.rate
     const shareOf = (workers: ReadonlyMap<string, Share>): Share =>

@@ -1,6 +1,5 @@
 /** Puts what a trial has found into words and lists. Pure. */
-import { commandIn } from '../../config/command-line.ts'
-import type { Comparison, EventKind, Finding } from '../../wire/trial.ts'
+import type { Comparison, EventKind, Finding, ReleaseFacts } from '../../wire/trial.ts'
 import type { Group } from './group.ts'
 import { failuresOf } from './measures.ts'
 import type { Suspicion } from './suspicion.ts'
@@ -16,12 +15,12 @@ const NOUNS: Readonly<Record<EventKind, string>> = {
   session: 'openings and closings of sessions of',
   alarm: 'alarms of',
   task: 'requests to the task',
+  command: 'requests to the command',
   other: 'other turns of',
 }
 
 export function textOf({ kind, name }: Group): string {
-  const command = commandIn(name)
-  return command === undefined ? `${NOUNS[kind]} ${name}` : `requests to the command ${command}`
+  return `${NOUNS[kind]} ${name}`
 }
 
 export function findingOf(group: Group, { measure, error, slowMs }: Suspicion): Finding {
@@ -60,13 +59,18 @@ export function comparisonsOf(groups: readonly Group[]): Comparison[] {
     .map(({ name, kind, old, new: fresh }) => ({ name, kind, old, new: fresh }))
 }
 
-/** What the new code has not met often enough to be judged. `names`: all classes and tasks. */
-export function unseenOf(groups: readonly Group[], names: readonly string[]): string[] {
-  const silent = names.filter((name) => !groups.some((group) => group.name === name))
+/** What the new code has not met often enough to be judged. */
+export function unseenOf(
+  groups: readonly Group[],
+  { classes, tasks, commands }: Pick<ReleaseFacts, 'classes' | 'tasks' | 'commands'>,
+): string[] {
+  const isSilent = (name: string, isCommand = false): boolean =>
+    !groups.some((group) => group.name === name && (group.kind === 'command') === isCommand)
   const rare = groups.filter((group) => group.new.turns < SEEN_TURNS_MIN)
   const texts = [
-    ...silent.map((name) =>
-      commandIn(name) ? `no request to the command ${commandIn(name)}` : `no event for ${name}`,
+    ...[...classes, ...tasks].flatMap((name) => (isSilent(name) ? `no event for ${name}` : [])),
+    ...commands.flatMap(({ name }) =>
+      isSilent(name, true) ? `no request to the command ${name}` : [],
     ),
     ...rare.map((group) => {
       const { turns } = group.new

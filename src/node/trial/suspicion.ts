@@ -111,7 +111,7 @@ export class Suspicion {
   round(
     nowMs: number,
     how: {
-      isTask: boolean
+      isStateless: boolean
       isOneWay: boolean
       /** A move restarts its workers, so they are judged like those that cannot return. */
       isApplication?: boolean

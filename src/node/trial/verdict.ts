@@ -7,9 +7,9 @@ import {
   Share,
   SUSPICIOUS_SURPRISE,
 } from '../../base/evidence.ts'
-import { commandIn } from '../../config/command-line.ts'
 import {
   addTurns,
+  type CommandFacts,
   type Comparison,
   type Finding,
   type MemoryUse,
@@ -71,7 +71,7 @@ export interface Circumstances {
   /** Classes whose workers cannot return to the old code. */
   readonly oneWay: readonly string[]
   readonly applications?: readonly string[]
-  readonly stoppingFirst?: readonly string[]
+  readonly commands?: readonly CommandFacts[]
   /** Classes and tasks that the old release lacks. An old process that gets their work loads the new code for it. */
   readonly added?: readonly string[]
 }
@@ -101,19 +101,18 @@ export class Verdict {
       oneWay,
       added = [],
       applications = [],
-      stoppingFirst = [],
+      commands = [],
     } = circumstances
+    const commandOf = ({ kind, name }: Tally | Group): CommandFacts | undefined =>
+      kind === 'command' ? commands.find((each) => each.name === name) : undefined
+    const isAdded = (work: Tally | Group): boolean =>
+      work.kind === 'command' ? commandOf(work)?.isAdded === true : added.includes(work.name)
     if (this.#isSurge(reports, isFirstShare, nowMs) || isChanging) this.#warmMs = nowMs + WARM_UP_MS
     this.#handled.add(reports, nowMs)
     for (const side of ['old', 'new'] as const) {
       for (const { node, tallies } of reports)
         for (const tally of tallies[side])
-          this.#add(
-            this.#handled.excuse(tally),
-            node,
-            added.includes(tally.name) ? 'new' : side,
-            nowMs,
-          )
+          this.#add(this.#handled.excuse(tally), node, isAdded(tally) ? 'new' : side, nowMs)
     }
     const groups = this.#all
     // Work that the new code has not met yet may be repaired. A migration cannot wait to find that out.
@@ -126,7 +125,8 @@ export class Verdict {
       if (nowMs - (this.#silentSinceMs.get(group) ?? nowMs) >= SILENT_MS) return silenceOf(group)
     }
     for (const group of groups) {
-      const isOneWay = group.kind !== 'task' && oneWay.includes(group.name)
+      const isStateless = group.kind === 'task' || group.kind === 'command'
+      const isOneWay = !isStateless && oneWay.includes(group.name)
       // Such workers have all been migrated by now, and no old code is left to compare them with.
       if (isOneWay && !isFirstShare) continue
       if (isRepair || repairs([group], oldRateOf)) {
@@ -135,12 +135,10 @@ export class Verdict {
         continue
       }
       // Every task and class can take requests, but the old class may have no handler for other events.
-      const isAlone = stoppingFirst.includes(group.name)
-      const mayBeNew =
-        added.includes(group.name) || isAlone || !['request', 'task'].includes(group.kind)
-      const isTask = group.kind === 'task'
-      const isApplication = !isTask && applications.includes(group.name)
-      const how = { isTask, isOneWay, isApplication, isAlone, mayBeNew, mayProbe, taken }
+      const isAlone = commandOf(group)?.stopsFirst === true
+      const mayBeNew = isAdded(group) || isAlone || (!isStateless && group.kind !== 'request')
+      const isApplication = !isStateless && applications.includes(group.name)
+      const how = { isStateless, isOneWay, isApplication, isAlone, mayBeNew, mayProbe, taken }
       const convicting = group.suspicions.find((suspicion) => suspicion.round(nowMs, how))
       if (convicting) return findingOf(group, convicting)
     }
@@ -169,8 +167,8 @@ export class Verdict {
     return comparisonsOf(this.#all)
   }
 
-  unseen(names: readonly string[]): string[] {
-    return unseenOf(this.#all, names)
+  unseen(facts: Parameters<typeof unseenOf>[1]): string[] {
+    return unseenOf(this.#all, facts)
   }
 
   /** Counts turns after an undo. Returns a finding if the old code fails more often than it did. */
@@ -218,7 +216,7 @@ export class Verdict {
     const hanging = new Share().add(overdue, turns)
     const usual = new Share().add(group.old.overdue ?? 0, failuresOf(group.old).all)
     const hasAnswered = overdue < turns || overdueEnded > 0
-    if (commandIn(group.name) === undefined || hasAnswered) this.#silentSinceMs.delete(group)
+    if (group.kind !== 'command' || hasAnswered) this.#silentSinceMs.delete(group)
     else if (!this.#silentSinceMs.has(group) && isWorse(hanging, usual, CONVICTING_SURPRISE))
       this.#silentSinceMs.set(group, nowMs)
   }

@@ -34,9 +34,6 @@ interface Failure {
   readonly error: AriesError
 }
 
-/** An objection that holds for the whole cluster, so that `--force` does not help. */
-export class Veto extends AriesError {}
-
 export class Cluster {
   readonly name: string
   /** Those that take part. Fronts first. */
@@ -80,19 +77,23 @@ export class Cluster {
     return this.#command?.isForced === true
   }
 
+  /** The entry of this command in the ledger. */
+  get attempt(): Attempt | undefined {
+    return this.ledger.history.findLast(({ token }) => token === this.token)
+  }
+
   /** Rejects when another command has taken over. */
   get replaced(): Promise<never> {
     return this.#replaced.promise
   }
 
-  /** Those that have failed come last. Members of 0.7.0 come late, because they drop the fields of the ledger that they do not know. */
+  /** Those that have failed come last. */
   get #withStore(): Reached[] {
-    const rank = (member: Reached): number =>
-      2 * Number(this.#failedDeciders.has(member)) + Number(member.state.releases === undefined)
+    const rank = (member: Reached): number => Number(this.#failedDeciders.has(member))
     return this.members.filter(({ state }) => state.hasStore).sort((a, b) => rank(a) - rank(b))
   }
 
-  get #forced(): string {
+  get forced(): string {
     return `\`aries ${this.#command!.kind} --force\``
   }
 
@@ -111,7 +112,7 @@ export class Cluster {
     }
     const ids = needed.map(({ id }) => id).join(', ')
     const [rule, todo] = hasStore
-      ? ['every member that is alive', `${this.#forced} goes on without ${ids}`]
+      ? ['every member that is alive', `${this.forced} goes on without ${ids}`]
       : [
           'every member, because no store is in use',
           `start ${ids}, or remove what is gone for good from the cluster file on each remaining machine, raise \`epoch\`, and run \`aries ${this.#command!.kind}\` again`,
@@ -145,14 +146,14 @@ export class Cluster {
     return (await Promise.all(asked.map((answer) => answer.catch(() => false)))).includes(true)
   }
 
-  /** Counts a stopping node as away, unless no other node takes part. Resolves with whether it does. */
-  async goesOnWithout(node: Reached): Promise<boolean> {
-    if (!(await this.isStopping(node))) return false
+  /** Goes on without a node that has left a run of the code. It counts as away if it stops. `why`: `--force` has left it behind. */
+  async dropNode(node: Reached, why?: string): Promise<void> {
     const others = this.members.filter((each) => each !== node)
-    if (!others.some(({ role, state }) => role === 'node' && state.hasStore)) return false
+    if (!others.some(({ state }) => state.hasStore)) return
+    if (await this.isStopping(node)) this.away.push(node.id)
+    else if (why !== undefined) this.leftBehind.push({ id: node.id, why })
+    else return
     this.members = others
-    this.away.push(node.id)
-    return true
   }
 
   /** Throws if a machine has brought the releases of another cluster. Only the operator knows which are the right ones. */
@@ -190,7 +191,7 @@ export class Cluster {
     if (other && !this.isForced) {
       throw new AriesError(
         'ARIES_E_PUSH_RUNS',
-        `${other.by} is still running a ${other.kind} of the release ${other.release}; ${this.#forced} takes over`,
+        `${other.by} is still running a ${other.kind} of the release ${other.release}; ${this.forced} takes over`,
       )
     }
     // Before the entry, so that no other command takes it for that of a dead one.
@@ -236,7 +237,7 @@ export class Cluster {
   }
 
   #overtaken(): AriesError {
-    const words = `another push or rollback has begun meanwhile; ${this.#forced} takes over`
+    const words = `another push or rollback has begun meanwhile; ${this.forced} takes over`
     return new AriesError('ARIES_E_PUSH_RUNS', words)
   }
 
@@ -305,7 +306,7 @@ export class Cluster {
     const others = this.members.filter((each) => !failures.some(({ member }) => member === each))
     const hasStore = others.some(({ state }) => state.hasStore)
     const mayStay = ({ member, error }: Failure): boolean => {
-      if (error instanceof Veto || error.code === 'ARIES_E_PUSH_RUNS') return false
+      if (error.code === 'ARIES_E_PUSH_RUNS') return false
       if (error.code === 'ARIES_E_ADMIN_UNREACHABLE') return hasStore
       if (member.state.hasStore && !hasStore) return false
       return others.some(({ role }) => !judges || role === member.role)
@@ -317,7 +318,7 @@ export class Cluster {
     const failed = failures.filter((_, i) => !stops[i])
     const ids = failed.map(({ member }) => member.id).join(', ')
     if (failed.length > 0 && !this.isForced)
-      throw errorOf(failed, `; ${this.#forced} goes on without ${ids}`)
+      throw errorOf(failed, `; ${this.forced} goes on without ${ids}`)
     this.members = others
     this.away.push(...failures.filter((_, i) => stops[i]).map(({ member }) => member.id))
     this.leftBehind.push(

@@ -5,7 +5,8 @@ import { isAhead, type Ledger, outcomeWithoutCommand, runningAttempt } from '../
 import { lowerPriority } from '../shared/low-priority.ts'
 import { refuse } from '../shared/manifest.ts'
 import type { BeforePlan } from './before.ts'
-import { Change, type ChangeResult, type Plan, type Tools } from './change.ts'
+import { Change, type ChangeResult } from './change.ts'
+import type { Plan, Tools } from './change-terms.ts'
 import { runCheck } from './check-process.ts'
 import { Cluster, type Command } from './cluster.ts'
 import { commitOf } from './git.ts'
@@ -80,37 +81,31 @@ export async function push(
   // The command often runs on a machine of the cluster.
   lowerPriority()
   const packed = pack(settings, access.keys)
-  const { hasCommands } = settings
-  const output = await change(
-    { kind: 'push', hasCommands, ...options },
-    access,
-    tools,
-    (ledger) => {
-      for (const line of [sizeText(packed), ...leftOutLines(packed)]) tools.remark(line)
-      const commit = commitOf(packed.folder)
-      const { before, check, folder: cwd } = settings
-      return {
-        release: packed.release,
-        packed,
-        commit,
-        before: before === undefined ? undefined : { text: commandText(before), mode },
-        check:
-          check === undefined
-            ? undefined
-            : {
-                text: commandText(check),
-                run: (timeoutMs, signal) =>
-                  runCheck({ command: check, cwd, keys: access.keys, timeoutMs }, signal),
-              },
-        warnings: (running) => [
-          ...ignoredLines(settings, packed, running),
-          ...staleLines(packed, commit, ledger),
-          ...environmentLines(settings),
-        ],
-        trialMs: trialMs ?? (settings.setsTrial ? 'configured' : undefined),
-      }
-    },
-  )
+  const output = await change({ kind: 'push', ...options }, access, tools, (ledger) => {
+    for (const line of [sizeText(packed), ...leftOutLines(packed)]) tools.remark(line)
+    const commit = commitOf(packed.folder)
+    const { before, check, folder: cwd } = settings
+    return {
+      release: packed.release,
+      packed,
+      commit,
+      before: before === undefined ? undefined : { text: commandText(before), mode },
+      check:
+        check === undefined
+          ? undefined
+          : {
+              text: commandText(check),
+              run: (timeoutMs, signal) =>
+                runCheck({ command: check, cwd, keys: access.keys, timeoutMs }, signal),
+            },
+      warnings: (running) => [
+        ...ignoredLines(settings, packed, running),
+        ...staleLines(packed, commit, ledger),
+        ...environmentLines(settings),
+      ],
+      trialMs: trialMs ?? (settings.setsTrial ? 'configured' : undefined),
+    }
+  })
   return output.data.check?.needsRollback ? takeBack(output.data, access, tools) : output
 }
 
@@ -163,7 +158,7 @@ export async function history({ admin, keys }: Access): Promise<Output> {
     const current = attempts.findLast((each) => outcomeWithoutCommand(each) === 'accepted')
     // On a full disk, old releases give way.
     const isOnDisk = (release: string): boolean =>
-      cluster.members.some(({ state }) => state.releases?.includes(release) ?? true)
+      cluster.members.some(({ state }) => state.releases.includes(release))
     const rows = attempts.toReversed().map((attempt): HistoryRow => {
       const { token: _, isUrgent: _isUrgent, isFinal: _isFinal, hasMigrated, ...shown } = attempt
       const outcome = attempt === running && !isDead ? 'running' : outcomeWithoutCommand(attempt)
@@ -183,7 +178,7 @@ export async function history({ admin, keys }: Access): Promise<Output> {
 
 /** Carries out a push or a rollback. */
 export async function change(
-  { listsKept, hasCommands, ...command }: Command & ChangeOptions & { hasCommands?: boolean },
+  { listsKept, ...command }: Command & ChangeOptions,
   access: Access,
   tools: Tools,
   plan: (ledger: Ledger) => Plan,
@@ -193,7 +188,6 @@ export async function change(
     tools.remark(`cluster ${cluster.name} at ${access.admin}`)
     cluster.mustBeComplete()
     cluster.mustHaveOneOrigin()
-    if (hasCommands) mustKnowCommands(cluster)
     await cluster.readLedger()
     const running = new Change(cluster, plan(cluster.ledger), tools).run()
     const result = await Promise.race([running, cluster.replaced])
@@ -216,15 +210,6 @@ export async function change(
   } finally {
     await cluster.close()
   }
-}
-
-/** A member of 0.8.0 would only say that it does not know the setting. */
-function mustKnowCommands({ members }: Cluster): void {
-  const old = members.filter(({ state }) => !state.knowsCommands).map(({ id }) => id)
-  if (old.length > 0)
-    refuse(
-      `\`command\` needs Aries 0.9.0 on all members; upgrade and restart ${old.join(', ')}, and push again`,
-    )
 }
 
 function earlierRelease({ kept }: Ledger, name: string | undefined): string {

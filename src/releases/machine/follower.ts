@@ -118,9 +118,6 @@ export class Follower {
       get isBehind() {
         return stage()?.isBehind === true
       },
-      get isPushing() {
-        return stage() !== undefined
-      },
       get isFinal() {
         return isFinal()
       },

@@ -1,7 +1,8 @@
 /** The steps of `POST /api/releases/{id}`, and their client. */
 import { Readable } from 'node:stream'
 import { json } from 'node:stream/consumers'
-import { OPERATIONS } from '../../admin/operations.ts'
+import { requestOf } from '../../admin/operation.ts'
+import { OPERATIONS, type OperationName } from '../../admin/operations.ts'
 import type { TrafficCounts } from '../../admin/traffic-info.ts'
 import { AriesError, fromBody } from '../../base/errors.ts'
 import { adminTokens } from '../../base/keys.ts'
@@ -148,6 +149,18 @@ export interface Offer {
   readonly missing?: readonly number[]
 }
 
+interface AdminRequest {
+  readonly method: 'GET' | 'POST'
+  readonly path: string
+  readonly headers?: Record<string, string>
+  readonly body?: string | Buffer | Readable
+}
+
+function stepRequest(path: string, body: string | Buffer | Readable): AdminRequest {
+  const headers = { 'content-type': OPERATIONS.releaseStep.upload! }
+  return { method: 'POST', path: `/api/releases/${path}`, headers, body }
+}
+
 export class StepClient {
   readonly #peer: Pick<Peer, 'address'> & { readonly id?: string }
   readonly #tokens: string[]
@@ -171,7 +184,7 @@ export class StepClient {
     input: Parameters<Steps[S]>[0],
     timeoutMs = STEP_MS,
   ): Promise<ReturnType<Steps[S]>> {
-    return this.read(this.#open(step, JSON.stringify(input), timeoutMs))
+    return this.read(this.#open(stepRequest(step, JSON.stringify(input)), timeoutMs))
   }
 
   /** Call another step first, which finds the key that the member has. */
@@ -180,7 +193,13 @@ export class StepClient {
     query: Partial<OfPush>,
     body: string | Buffer | Readable = '',
   ): Promise<Readable> {
-    return this.#open(`${step}?${new URLSearchParams(query).toString()}`, body, LONG_STEP_MS)
+    const path = `${step}?${new URLSearchParams(query).toString()}`
+    return this.#open(stepRequest(path, body), LONG_STEP_MS)
+  }
+
+  /** An operation of the admin API. */
+  operate(name: OperationName, params?: object): Promise<unknown> {
+    return this.read(this.#open(requestOf(OPERATIONS[name], params), STEP_MS))
   }
 
   async read<T>(response: Promise<Readable>): Promise<T> {
@@ -191,31 +210,25 @@ export class StepClient {
     void this.#agent.destroy()
   }
 
-  async #open(
-    path: string,
-    body: string | Buffer | Readable,
-    timeoutMs: number,
-  ): Promise<Readable> {
+  async #open(request: AdminRequest, timeoutMs: number): Promise<Readable> {
     const { address, id } = this.#peer
     for (let triesLeft = this.#tokens.length; ; triesLeft--) {
       const response = await this.#agent
         .request({
           origin: `http://${address}`,
-          path: `/api/releases/${path}`,
-          method: 'POST',
+          ...request,
           headers: {
-            'content-type': OPERATIONS.releaseStep.upload!,
+            ...request.headers,
             [HEADER.auth]: this.#tokens[0] ?? '',
             ...(id !== undefined && { [HEADER.member]: id }),
           },
-          body,
           headersTimeout: timeoutMs,
           bodyTimeout: STEP_MS,
         })
         .catch((error: Error) => this.#unreachable(error))
       if (response.statusCode === 200) return response.body
       const error = fromBody(await response.body.json().catch(() => undefined))
-      if (response.statusCode === 401 && triesLeft > 1 && !(body instanceof Readable)) {
+      if (response.statusCode === 401 && triesLeft > 1 && !(request.body instanceof Readable)) {
         this.#tokens.push(this.#tokens.shift()!)
       } else
         throw (

@@ -2,9 +2,8 @@
 import { Readable } from 'node:stream'
 import { text } from 'node:stream/consumers'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { OPERATIONS } from '../../../src/admin/operations.ts'
+import { OPERATION_ROWS } from '../../../src/admin/operations.ts'
 import { toAriesError } from '../../../src/base/errors.ts'
-import { deployTools } from '../../../src/cli/deploy/push-deploys.ts'
 import type { BeforePlan } from '../../../src/releases/command/before.ts'
 import { change, type Output, rollback } from '../../../src/releases/command/commands.ts'
 import { answerStep } from '../../../src/releases/machine/answers.ts'
@@ -58,24 +57,11 @@ export class Command {
   }
 
   #run(world: PushWorld<Machine>, say: (line: string) => void): Promise<Output> {
-    const { network, machines, catalog } = world
+    const { catalog } = world
     const { release, trialMs, isForced, beforeMode, admin } = this.order
     const { signal } = this.#cancelling
-    const clientAt = (address: string) => ({
-      call: async (name: keyof typeof OPERATIONS, params: object) => {
-        const id = idOf(address)
-        const answer = await network.call(id, () => machines.get(id)!.member!.operate(name, params))
-        return name === 'trials' ? OPERATIONS.trials.narrow!(answer as never, {}) : answer
-      },
-    })
     const confirm = async (): Promise<boolean> => true
-    const tools = {
-      ...deployTools(clientAt as never, signal, say),
-      remark: say,
-      show: say,
-      confirm,
-      signal,
-    }
+    const tools = { remark: say, show: say, confirm, signal }
     const access = { admin: `${admin}:1`, keys: KEYS }
     const options = { isForced, listsKept: false }
     if (release === undefined) return rollback({ name: undefined, ...options }, access, tools)
@@ -108,17 +94,19 @@ function servesWrongRelease({ machines, catalog }: PushWorld<Machine>): boolean 
 interface StepRequest {
   readonly origin: string
   readonly path: string
-  readonly body: string
+  readonly body?: string
   readonly headersTimeout: number
 }
 
 /** Takes the place of `Agent.request` in a `StepClient`. */
 export async function requestStep({ network, machines }: PushWorld<Machine>, request: StepRequest) {
-  const { origin, path: url, body, headersTimeout } = request
+  const { origin, path: url, body = '{}', headersTimeout } = request
   const id = idOf(origin)
   const answer = async (): Promise<[number, string]> => {
     const incoming = Object.assign(Readable.from([Buffer.from(body)]), { url, complete: true })
     try {
+      if (!url.startsWith('/api/releases/'))
+        return [200, JSON.stringify(await operate(machines.get(id)!, url, body))]
       const step = /(\w+)(?:\?|$)/.exec(url)![1]!
       const given = await answerStep(machines.get(id)!.member!.follower, step, incoming as never)
       return [200, typeof given.body === 'string' ? given.body : await text(given.body)]
@@ -129,6 +117,15 @@ export async function requestStep({ network, machines }: PushWorld<Machine>, req
   const [statusCode, words] = await network.call(id, answer, headersTimeout)
   const json = async (): Promise<unknown> => JSON.parse(words)
   return { statusCode, body: Object.assign(Readable.from([words]), { json }) }
+}
+
+async function operate({ member }: Machine, url: string, body: string): Promise<unknown> {
+  const [, id] = /^\/api\/nodes\/(\w+)\//.exec(url) ?? []
+  const [name, { narrow }] = OPERATION_ROWS.find(([, { http }]) =>
+    http.replace('{id}', id ?? '').endsWith(` ${url}`),
+  )!
+  const answer = await member!.operate(name, { ...JSON.parse(body), id })
+  return narrow?.(answer as never, {}) ?? answer ?? {}
 }
 
 function idOf(address: string): string {

@@ -96,6 +96,7 @@ export function loaderOf(world: PushWorld, disk: Disk): Loader {
     const changed = before?.routes === catalog.get(release).routes ? [] : ['/*']
     const findings = {
       routes: { added: [], changed, removed: [] },
+      commands: { added: [], changed: [], removed: [] },
       settings: [],
       losses: [],
       warnings: [],

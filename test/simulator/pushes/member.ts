@@ -3,6 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { AriesError } from '../../../src/base/errors.ts'
 import type { Logger } from '../../../src/base/log.ts'
 import type { Config } from '../../../src/config/schema.ts'
+import { operationHandlers } from '../../../src/node/operations.ts'
 import { Follower } from '../../../src/releases/machine/follower.ts'
 import type { Ledger } from '../../../src/releases/shared/ledger.ts'
 import type { VirtualProcess } from '../runtime/process.ts'
@@ -100,7 +101,6 @@ export class Member {
   /** An operation of the admin API. */
   async operate(name: string, params: Params): Promise<unknown> {
     const members = this.gossiped()
-    if (name === 'cluster') return { members }
     if (params?.id) return this.peers.call(params.id, name, params, { timeoutMs: 0 })
     const answers = members
       .filter(({ role, state }) => role === 'node' && state === 'alive')
@@ -163,7 +163,7 @@ export class Member {
   /** See `operationHandlers` and `rpcHandlers`. */
   async #answer(name: string, params: Params): Promise<unknown> {
     if (!this.node) throw new AriesError('ARIES_E_NODE_UNREACHABLE', `${this.id} is starting`)
-    const { deploy, trials, workers, hosts, pools } = this.node
+    const { runs, workers, hosts, pools } = this.node
     const { store } = this.#world
     switch (name) {
       case 'frontnotes':
@@ -179,23 +179,19 @@ export class Member {
         return [{ id: this.id, notes: [], processes }]
       }
       case 'deploy':
-        await this.refresh()
-        return deploy.run(params.generation, params)
-      case 'deploytasks':
-        return deploy.releaseTasks()
+        return operationHandlers({ runs } as never).deploy(params)
       case 'forcedeploy':
-        return deploy.force()
+        return runs.force()
       case 'starttrial': {
         const { id: _, ...plan } = params
-        return trials.start(plan)
+        return runs.start(plan)
       }
       case 'trialround':
-        return { report: trials.follow(params) }
+        return { report: runs.follow(params) }
       case 'trials':
-        return trials.infos
+        return runs.infos
       case 'canceltrial':
-        deploy.cancel()
-        return trials.cancel()
+        return runs.cancel()
       default:
         throw new AriesError('ARIES_E_NO_ENDPOINT', `the model has no ${name}`)
     }

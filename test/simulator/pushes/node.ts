@@ -9,8 +9,8 @@ import { Deploy } from '../../../src/node/deploy/deploy.ts'
 import { FailedTurns } from '../../../src/node/deploy/failed-turns.ts'
 import { SlowTurnHistory } from '../../../src/node/deploy/hanging.ts'
 import { NewerCode } from '../../../src/node/deploy/newer-code.ts'
+import { Runs } from '../../../src/node/deploy/runs.ts'
 import { GenerationReleases } from '../../../src/node/processes/generation-releases.ts'
-import { Trials } from '../../../src/node/trial/trials.ts'
 import type { Follower } from '../../../src/releases/machine/follower.ts'
 import type { Release } from './catalog.ts'
 import type { Disk } from './disk.ts'
@@ -38,7 +38,7 @@ export class Node {
   readonly pools: Pools
   readonly workers: Workers
   readonly deploy: Deploy
-  readonly trials: Trials
+  readonly runs: Runs
   /** What it gossips. */
   announced: { deploying?: string; trialPool?: TrialPool } = {}
   readonly #world: PushWorld
@@ -89,8 +89,8 @@ export class Node {
     workers.hostWithNewerCode = (id) => newerCode.hostFor(id) as Promise<never>
     const deploy = new Deploy({ ...parts, newerCode } as never, { node, config })
     const readFiles = () => member.refresh()
-    const trialsInit = { node, config, readFiles, hasStoreTrouble, isWaiting: () => false }
-    this.trials = new Trials({ ...parts, deploy } as never, trialsInit)
+    const runsInit = { node, config, readFiles, hasStoreTrouble, isWaiting: () => false }
+    this.runs = new Runs({ ...parts, deploy } as never, runsInit)
     this.hosts = hosts
     this.pools = pools
     this.workers = workers
@@ -117,24 +117,18 @@ export class Node {
 
   /** See `Node.code`. */
   code(): NodeCode {
-    const { hosts, pools, deploy, trials } = this
+    const { hosts, pools, deploy, runs } = this
     const modules = this.#releases.codeOf(hosts.generation)
     return {
       release: modules?.codeRelease,
       modules,
       inUse: [...hosts.all, ...pools.all].map(({ release }) => release.name),
-      isDeploying: deploy.running,
+      isDeploying: runs.isBusy,
       hasStranded: deploy.stranded.length > 0 && this.#newerCode.generations.length === 0,
       jobFolders: [],
       pushJobs: this.#jobs.ofPushes,
-      cancel: () => {
-        trials.cancel()
-        deploy.cancel()
-      },
-      giveWay: () => {
-        trials.cancel()
-        deploy.giveWay()
-      },
+      cancel: () => void runs.cancel(),
+      giveWay: () => runs.giveWay(),
     }
   }
 
@@ -155,7 +149,8 @@ export class Node {
   #round(): void {
     const { hosts, pools, workers } = this
     void workers.atStore(nothing).catch(nothing)
-    if (this.trials.infos.at(-1)?.isOver !== false) return
+    const run = this.runs.infos.at(-1)
+    if (!run?.durationMs || run.isOver) return
     const isBad = (fault: string) => (each: Process) =>
       each.release.fault === fault && each.generation > hosts.generation
     const host = hosts.all.filter(isBad('host')).find((each) => workers.openIn(each).length > 0)

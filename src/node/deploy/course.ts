@@ -1,17 +1,24 @@
-/** The course of a trial: takes the reports of the nodes, and gives the next order. Pure. */
-import { commandIn } from '../../config/command-line.ts'
+/** Drives a change of code through its plan: takes the reports of the nodes, and gives the next order. Pure. */
 import {
   CANCELLED,
   type Finding,
   isAtLeast,
   isUndoing,
   type NodeReport,
-  type ReleaseFacts,
   type Stage,
   type TrialInfo,
   type TrialOrder,
 } from '../../wire/trial.ts'
-import { Verdict } from './verdict.ts'
+import { Verdict } from '../trial/verdict.ts'
+import {
+  type Facts,
+  factsOf,
+  hasNewTasks,
+  heldNodes,
+  isTrial,
+  presentNodes,
+  stagesOf,
+} from './plan.ts'
 
 /** The old code is watched for at least this long: before the new code gets work, and after an undo. */
 const WATCH_MS = 3_000
@@ -21,7 +28,10 @@ const ONE_WAY_WATCH_MS = 15_000
 const GOSSIP_MS = 1_500
 /** Kinds of events that the first share has not met after this time, or a third of its own, add a worker to it. */
 const UNMET_MS = 10_000
+/** In a forced run, a node may take this much longer for a stage than the quickest node, or twice as long. */
+const STRAGGLER_MS = 10_000
 export const STAYING_NAMES_MAX = 20
+export const RESPONSES = 'running responses (finishTimeoutMs; --finish-timeout sets another limit)'
 
 const NO_PLACEMENTS = { onOld: [], onNew: [], compared: [] }
 
@@ -33,18 +43,20 @@ export class Course {
   /** The time in this stage since all nodes have reached it, without outages of the store. */
   #stageMs = 0
   #runningMs = 0
+  /** In `#runningMs`: when this stage began, and when the first node reached it. */
+  #stageTimes: { readonly beganMs: number; firstMs?: number } = { beganMs: 0 }
   #lastMs: number | undefined
   #added: readonly string[] | undefined
   /** Whether the new code has had work. */
   #hasServed: boolean
 
-  /** `info`: of a new trial, or the last one of an earlier leader. */
+  /** `info`: of a new run, or the last one of an earlier leader. */
   constructor(info: TrialInfo) {
     this.#info = info
     this.#hasServed = info.stage !== 'starting'
   }
 
-  /** `reports`: those since the last round. `lostNodes`: the nodes that the trial no longer waits for. */
+  /** `reports`: those since the last round. `lostNodes`: the nodes that the run no longer waits for. */
   round(reports: readonly NodeReport[], lostNodes: readonly string[], nowMs: number): TrialOrder {
     const elapsedMs = nowMs - (this.#lastMs ?? nowMs)
     this.#lastMs = nowMs
@@ -60,25 +72,24 @@ export class Course {
       ...(onlyCommands && { onlyCommands }),
     }
     this.#followOthers()
+    if (this.#info.pace === 'forced') this.#leaveBehind()
     const isReached = this.#present.every((report) => hasReached(report?.reached, this.#info.stage))
-    const hasStoreTrouble = this.#present.some((report) => report?.hasStoreTrouble)
+    // Tasks can be deployed while the store is away, but not judged.
+    const needsStore = isTrial(this.#info) || !isReached
+    const hasStoreTrouble = needsStore && this.#present.some((report) => report?.hasStoreTrouble)
     if (isReached && !hasStoreTrouble) this.#stageMs += elapsedMs
     const late = this.#present.find((report) => report?.copyDelay)
     if (hasStoreTrouble) this.#info = { ...this.#info, waitsFor: 'the store' }
     else if (late) this.#info = { ...this.#info, waitsFor: `${late.copyDelay} (on ${late.node})` }
     else if (!isReached && this.#present.some((report) => report?.isWaiting))
-      this.#info = {
-        ...this.#info,
-        waitsFor: 'running responses (finishTimeoutMs; --finish-timeout sets another limit)',
-      }
+      this.#info = { ...this.#info, waitsFor: RESPONSES }
     if (isAtLeast(this.#info.stage, 'undoing-tasks')) this.#end(reports, isReached)
-    else this.#judge(hasStoreTrouble ? [] : reports, isReached && !hasStoreTrouble, nowMs)
+    else this.#advance(hasStoreTrouble ? [] : reports, isReached && !hasStoreTrouble, nowMs)
     return this.#order(nowMs)
   }
 
   get #present(): (NodeReport | undefined)[] {
-    const { nodes, lostNodes } = this.#info
-    return nodes.filter((node) => !lostNodes.includes(node)).map((node) => this.#reports.get(node))
+    return presentNodes(this.#info).map((node) => this.#reports.get(node))
   }
 
   /** Nothing changes, but the next stage may be minutes away. The code that serves has to be judged meanwhile. */
@@ -90,45 +101,18 @@ export class Course {
     )
   }
 
-  get #release(): Required<Omit<ReleaseFacts, 'fingerprint'>> {
-    const all = [...this.#reports.values()].flatMap(({ release }) => release ?? [])
-    const joined = (part: Exclude<keyof ReleaseFacts, 'fingerprint'>): string[] => [
-      ...new Set(all.flatMap((facts) => facts[part] ?? [])),
-    ]
-    return {
-      classes: joined('classes'),
-      tasks: joined('tasks'),
-      oneWay: joined('oneWay'),
-      migrated: joined('migrated'),
-      added: joined('added'),
-      applications: joined('applications'),
-      stoppingFirst: joined('stoppingFirst'),
-    }
+  get #release(): Facts {
+    return factsOf(this.#reports.values())
+  }
+
+  get #isChecked(): boolean {
+    return [...this.#reports.values()].some(({ release }) => release && !release.ownStatesOnly)
   }
 
   get #onlyCommands(): TrialInfo['onlyCommands'] {
-    const { classes, tasks, stoppingFirst } = this.#release
-    if (classes.length > 0 || tasks.length === 0 || !tasks.every(commandIn)) return undefined
-    return stoppingFirst.length === tasks.length ? 'stop-first' : 'start-first'
-  }
-
-  /** The stages in which new code serves, with their times. What cannot be undone stays with the first share for the whole time. */
-  get #plan(): [Stage, number][] {
-    const { classes, tasks, oneWay, migrated } = this.#release
-    const { durationMs } = this.#info
-    const shareMs = oneWay.length + migrated.length > 0 ? durationMs : durationMs / 2
-    if (tasks.length === 0)
-      return [
-        ['share', shareMs],
-        ['workers', durationMs / 2],
-      ]
-    const tasksMs = classes.length === 0 ? durationMs / 2 : durationMs / 4
-    return [
-      ['share', classes.length === 0 ? 0 : shareMs],
-      ['workers', 0],
-      ['task-share', tasksMs],
-      ['tasks', tasksMs],
-    ]
+    const { classes, tasks, commands } = this.#release
+    if (classes.length + tasks.length > 0 || commands.length === 0) return undefined
+    return commands.every(({ stopsFirst }) => stopsFirst) ? 'stop-first' : 'start-first'
   }
 
   /** A node may have heard more from an earlier leader. */
@@ -143,29 +127,43 @@ export class Course {
     }
   }
 
-  #judge(reports: readonly NodeReport[], mayGoOn: boolean, nowMs: number): void {
-    const { stage, durationMs } = this.#info
-    const plan = this.#plan
-    const index = plan.findIndex(([planned]) => planned === stage)
-    const dueMs = plan[index]?.[1] ?? 0
-    const { oneWay, migrated, added, applications, stoppingFirst } = this.#release
-    // A suspicion must not be put off until there is no way back.
-    const extraMs = stage === 'share' && oneWay.length > 0 ? durationMs : 0
-    const circumstances = {
-      isFirstShare: !isAtLeast(stage, 'workers'),
-      isChanging: !mayGoOn && !this.#onlyWaits,
-      mayProbe: stage !== 'starting' && this.#stageMs <= dueMs + extraMs,
-      oneWay,
-      added,
-      applications,
-      stoppingFirst,
+  /** Goes on without the nodes that fail or lag, as long as another node remains. */
+  #leaveBehind(): void {
+    const { stage } = this.#info
+    if (isUndoing(stage)) return
+    const times = this.#stageTimes
+    if (this.#present.some((report) => report?.reached === stage)) times.firstMs ??= this.#runningMs
+    const { beganMs, firstMs = Number.POSITIVE_INFINITY } = times
+    const isLate = this.#runningMs > firstMs + Math.max(STRAGGLER_MS, firstMs - beganMs)
+    for (const id of presentNodes(this.#info)) {
+      const { failure, isOfStates, reached, result } = this.#reports.get(id) ?? {}
+      const lags = isLate && reached !== stage
+      const why =
+        result?.failure ??
+        failure ??
+        (lags ? 'it has taken far longer than the other nodes' : undefined)
+      if (why === undefined || failure === CANCELLED || isOfStates || this.#present.length === 1)
+        continue
+      this.#info = { ...this.#info, leftBehind: [...(this.#info.leftBehind ?? []), { id, why }] }
     }
-    const finding = this.#verdict.round(reports, circumstances, nowMs) ?? this.#failure()
-    const laterMs = plan.slice(index + 1).reduce((sum, [, ms]) => sum + ms, 0)
+  }
+
+  /** Undoes the code, stays in the stage, or enters the next one. */
+  #advance(reports: readonly NodeReport[], mayGoOn: boolean, nowMs: number): void {
+    const { stage, durationMs } = this.#info
+    const { oneWay, migrated } = this.#release
+    const hasTrial = isTrial(this.#info)
+    const stages = stagesOf(this.#info, this.#release)
+    const later = stages.filter(([planned]) => !isAtLeast(stage, planned))
+    const dueMs = stages.find(([planned]) => planned === stage)?.[1] ?? 0
+    const verdict = hasTrial ? this.#judge(reports, mayGoOn, dueMs, nowMs) : undefined
+    const finding = verdict ?? this.#failure()
+    const laterMs = later.reduce((sum, [, ms]) => sum + ms, 0)
     const leftMs = Math.round(Math.max(0, dueMs - this.#stageMs) + laterMs)
     const { comparisons, doubt } = this.#verdict
     const isHeld = this.#present.some((report) => report?.isHeld)
-    const waitsFor = isHeld ? 'more runs of push.check' : doubt && `more data about the ${doubt}`
+    const waitsFor =
+      isHeld && hasTrial ? 'more runs of push.check' : doubt && `more data about the ${doubt}`
     this.#info = { ...(waitsFor && { waitsFor }), ...this.#info, leftMs, comparisons, migrated }
     if (finding) {
       if (this.#info.isFinal) this.#cutShort(finding, mayGoOn)
@@ -175,36 +173,63 @@ export class Course {
     if (stage === 'share' && this.#stageMs >= Math.min(UNMET_MS, dueMs / 3))
       this.#added ??= this.#verdict.missingWorkers
     const watchMs = Math.max(
-      WATCH_MS,
+      hasTrial ? WATCH_MS : 0,
       oneWay.length > 0 ? Math.min(ONE_WAY_WATCH_MS, durationMs / 4) : 0,
     )
     if (!mayGoOn || waitsFor || this.#stageMs < dueMs || this.#runningMs < watchMs) return
-    this.#hasServed = true
-    const next = plan[index + 1]?.[0] ?? 'accepted'
+    if (stage === 'starting' && !this.#isChecked) return
+    const next = later[0]?.[0] ?? 'accepted'
     // Once a node has accepted code that has migrated states, no deploy can bring its old tasks and classes back.
-    const awaitsFronts = oneWay.length > 0 && this.#present.some((report) => report?.awaitsFronts)
-    if (next === 'accepted' && awaitsFronts)
-      this.#info = { ...this.#info, awaitsFronts, waitsFor: 'the trial of the configuration' }
-    else this.#enter(next)
+    const awaitsTrial = oneWay.length > 0 && this.#present.some((report) => report?.awaitsFronts)
+    if (isHeld) this.#info = { ...this.#info, awaitsFronts: true, waitsFor: 'the fronts' }
+    else if (next === 'accepted' && awaitsTrial)
+      this.#info = { ...this.#info, awaitsFronts: true, waitsFor: 'the trial of the configuration' }
+    else {
+      this.#hasServed = true
+      this.#enter(next)
+    }
   }
 
-  /** What ends the trial without a look at the traffic. */
+  /** Returns why the code has failed its trial. */
+  #judge(
+    reports: readonly NodeReport[],
+    mayGoOn: boolean,
+    dueMs: number,
+    nowMs: number,
+  ): Finding | undefined {
+    const { stage, durationMs } = this.#info
+    const facts = this.#release
+    // A suspicion must not be put off until there is no way back.
+    const extraMs = stage === 'share' && facts.oneWay.length > 0 ? durationMs : 0
+    const circumstances = {
+      ...facts,
+      isFirstShare: !isAtLeast(stage, 'workers'),
+      isChanging: !mayGoOn && !this.#onlyWaits,
+      mayProbe: stage !== 'starting' && this.#stageMs <= dueMs + extraMs,
+    }
+    return this.#verdict.round(reports, circumstances, nowMs)
+  }
+
+  /** What ends the run without a look at the traffic. */
   #failure(): Finding | undefined {
-    const reports = [...this.#reports.values()]
+    const { isFinal, leftBehind = [] } = this.#info
+    const reports = [...this.#reports.values()].filter(
+      ({ node }) => !leftBehind.some(({ id }) => id === node),
+    )
     const failures = reports.filter(({ failure }) => failure !== undefined)
-    // A trial that is final waits for the moves after a cancellation, but not for a node that has failed.
-    const failed =
-      failures.find(({ failure }) => this.#info.isFinal && failure !== CANCELLED) ?? failures[0]
+    // A run that is final waits for the moves after a cancellation, but not for a node that has failed.
+    const failed = failures.find(({ failure }) => isFinal && failure !== CANCELLED) ?? failures[0]
     if (failed) return { reason: failed.failure! }
     const [first, ...others] = reports.filter(({ release }) => release?.fingerprint !== undefined)
     const other = others.find(({ release }) => release!.fingerprint !== first!.release!.fingerprint)
-    if (!other) return undefined
+    // Without a trial, each machine may have modules of its own.
+    if (!other || !isTrial(this.#info)) return undefined
     return {
       reason: `${other.node} has other code on its disk than ${first!.node}; give all machines the same files`,
     }
   }
 
-  /** Ends a trial that cannot undo its code, so that a fix can follow. */
+  /** Ends a run that cannot undo its code, so that a fix can follow. */
   #cutShort(finding: Finding, haveWorkersMoved: boolean): void {
     const isCancelled = finding.reason === CANCELLED
     // The tasks must still follow the workers of all nodes.
@@ -216,7 +241,7 @@ export class Course {
   #undo(finding: Finding): void {
     const { waitsFor: _, migrated, ...info } = this.#info
     this.#info = { ...info, finding, leftMs: 0, migrated: this.#hasServed ? migrated : [] }
-    this.#enter(isAtLeast(info.stage, 'task-share') ? 'undoing-tasks' : 'undoing')
+    this.#enter(hasNewTasks(info, info.stage) ? 'undoing-tasks' : 'undoing')
   }
 
   #end(reports: readonly NodeReport[], isReached: boolean): void {
@@ -230,26 +255,45 @@ export class Course {
     this.#info = { ...this.#info, staying, ...(relapse && { relapse }) }
     if (!isReached) return
     if (stage === 'undoing-tasks' && this.#stageMs >= GOSSIP_MS) this.#enter('undoing')
-    else if (stage === 'undoing') this.#enter(this.#hasServed ? 'checking' : 'undone')
+    else if (stage === 'undoing')
+      this.#enter(this.#hasServed && isTrial(this.#info) ? 'checking' : 'undone')
     else if (stage === 'checking' && this.#stageMs >= WATCH_MS) this.#enter('undone')
-    else if (isAtLeast(stage, 'undone')) this.#info = { ...this.#info, isOver: true }
+    else if (isAtLeast(stage, 'undone')) this.#finish()
+  }
+
+  #finish(): void {
+    const { finding } = this.#info
+    const all = this.#present.filter((report) => report !== undefined)
+    const unfitNodes = all.flatMap(({ node, failure, isOfStates, release }) =>
+      failure === undefined || failure === CANCELLED || isOfStates || release ? [] : node,
+    )
+    const isOfNodes = unfitNodes.length > 0 && all.some(({ release }) => release)
+    this.#info = {
+      ...this.#info,
+      ...(finding && isOfNodes && { finding: { ...finding, unfitNodes } }),
+      isOver: true,
+      reports: all.flatMap(({ result }) => result ?? []),
+    }
   }
 
   #enter(stage: Stage): void {
-    const { classes, tasks } = this.#release
-    const unseen = stage === 'accepted' ? this.#verdict.unseen([...classes, ...tasks]) : []
+    const isJudged = stage === 'accepted' && isTrial(this.#info)
+    const unseen = isJudged ? this.#verdict.unseen(this.#release) : []
     this.#info = { ...this.#info, stage, unseen }
     this.#stageMs = 0
+    this.#stageTimes = { beganMs: this.#runningMs }
   }
 
   #order(nowMs: number): TrialOrder {
     const info = this.#info
-    const isChecked = this.#present[0]?.release !== undefined
+    const isChecked = this.#isChecked
     if (isAtLeast(info.stage, 'undoing-tasks')) return { info, isChecked, ...NO_PLACEMENTS }
-    const { onOld, onNew, compared } = this.#verdict.placements(nowMs)
+    const placements = this.#verdict.placements(nowMs)
+    const { onOld, onNew } = placements
     const added =
       info.stage === 'share' ? (this.#added ?? []).filter((worker) => !onOld.includes(worker)) : []
-    return { info, isChecked, onOld, onNew: [...onNew, ...added], compared }
+    const held = heldNodes(info, this.#reports)
+    return { info, isChecked, heldNodes: held, ...placements, onNew: [...onNew, ...added] }
   }
 }
 

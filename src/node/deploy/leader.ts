@@ -1,19 +1,23 @@
-/** Leads a trial: exchanges orders and reports with all its nodes, this one included. `Course` decides. */
+/** Leads a run: exchanges orders and reports with all its nodes, this one included. `Course` decides. */
 import { toAriesError } from '../../base/errors.ts'
 import { sleep, type World } from '../../base/world.ts'
+import type { Member } from '../../member/member.ts'
 import type { Peers } from '../../wire/peers.ts'
 import { EMPTY_REPORT, type NodeReport, type TrialInfo, type TrialOrder } from '../../wire/trial.ts'
 import { Course } from './course.ts'
+import { forOldNodes, fromOldNode } from './old-nodes.ts'
+import { isTrial } from './plan.ts'
 
 const ROUND_MS = 500
-/** While the tasks return to the old code, all workers still serve clients with the code that has failed. */
-const HURRIED_ROUND_MS = 100
+/** For stages without a time of their own. While the tasks return, all workers still serve clients with code that has failed. */
+const HURRIED_ROUND_MS = 50
 const CALL_TIMEOUT_MS = 3_000
-/** The trial goes on without a node that has not responded for this long. */
+/** The run goes on without a node that has not responded for this long. */
 const LOST_MS = 10_000
 
 export interface LeaderDeps {
   readonly peers: Pick<Peers, 'call'>
+  readonly member: Pick<Member, 'gossip'>
   readonly world: World
 }
 
@@ -43,13 +47,15 @@ export class Leader {
     this.#pause.resolve()
   }
 
-  /** Resolves when the trial is over, or another node leads it. */
+  /** Resolves when the run is over, or another node leads it. */
   async run(): Promise<void> {
     const { clock } = this.#deps.world
     const { nodes, leader } = this.#info
     const course = new Course(this.#info)
     while (!this.#isStopped) {
       const nowMs = clock.nowMs()
+      for (const { id, state } of this.#deps.member.gossip.members())
+        if (state === 'left') this.#lose(id)
       const lost = nodes.filter(
         (node) => node !== leader && nowMs - this.#heardMs.get(node)! > LOST_MS,
       )
@@ -62,8 +68,12 @@ export class Leader {
         return
       }
       this.#pause = Promise.withResolvers()
-      const pauseMs = order.info.stage === 'undoing-tasks' ? HURRIED_ROUND_MS : ROUND_MS
-      await Promise.race([sleep(clock, pauseMs), this.#pause.promise])
+      const { stage, waitsFor } = order.info
+      const isHurried = stage === 'undoing-tasks' || (!isTrial(order.info) && !waitsFor)
+      await Promise.race([
+        sleep(clock, isHurried ? HURRIED_ROUND_MS : ROUND_MS),
+        this.#pause.promise,
+      ])
     }
   }
 
@@ -71,32 +81,33 @@ export class Leader {
     const { peers, world } = this.#deps
     this.#asked.add(node)
     try {
-      const { report } = await peers.call(node, 'trialround', order, { timeoutMs: CALL_TIMEOUT_MS })
-      if (!report) return
+      const { report } = await peers.call(node, 'trialround', forOldNodes(order), {
+        timeoutMs: CALL_TIMEOUT_MS,
+      })
+      if (!report) return this.#lose(node)
       const { term, leader } = report.follows
       if (term !== this.#info.term || leader !== this.#info.leader) this.stop()
       this.#heardMs.set(node, world.clock.nowMs())
-      this.#reports.push(report)
+      this.#reports.push(fromOldNode(report, order.info.stage))
       if (report.failure === undefined || this.#hasHeardFailure) return
       this.#hasHeardFailure = true
       this.wake()
     } catch (thrown) {
       const { code, message } = toAriesError(thrown)
-      if (code === 'ARIES_E_NO_ENDPOINT')
-        this.#refuse(
-          node,
-          `${node} runs a release of Aries without trials; upgrade it, or deploy with --trial 0`,
-        )
-      else if (code === 'ARIES_E_TRIAL_RUNS') this.#refuse(node, message)
+      if (code === 'ARIES_E_TRIAL_RUNS') this.#refuse(node, message)
     } finally {
       this.#asked.delete(node)
     }
   }
 
-  /** The node takes no part, so the trial ends before anything has moved. */
+  #lose(node: string): void {
+    this.#heardMs.set(node, Number.NEGATIVE_INFINITY)
+  }
+
+  /** The node takes no part, so the run ends before anything has moved. */
   #refuse(node: string, failure: string): void {
     const { leader, term } = this.#info
-    this.#heardMs.set(node, Number.NEGATIVE_INFINITY)
+    this.#lose(node)
     this.#reports.push({
       ...EMPTY_REPORT,
       node,

@@ -1,5 +1,7 @@
-/** Divides the workers and tasks of a node between the old code and the code on trial. */
+/** Carries out the stages of a run on one node: divides its workers, tasks and requests between the old and the new code. */
+import { AriesError } from '../../base/errors.ts'
 import { formatWorkerId, parseWorkerId, type WorkerId } from '../../base/identity.ts'
+import { sleep } from '../../base/world.ts'
 import type { Config } from '../../config/schema.ts'
 import type { TrialPool } from '../../gossip/types.ts'
 import {
@@ -9,34 +11,43 @@ import {
   type ReleaseFacts,
   type Side,
   type Stage,
+  type TrialInfo,
 } from '../../wire/trial.ts'
 import { isDrawn, SHARE_DIVISOR } from '../../wire/trial-lot.ts'
-import { Stop } from '../deploy/deploy-moves.ts'
-import { STUCK_MS } from '../deploy/hanging.ts'
-import type { Rollout, RolloutDeps } from '../deploy/rollout.ts'
 import type { HostProcess } from '../processes/host-process.ts'
 import type { OpenEntry } from '../processes/open-workers.ts'
 import type { PoolProcess } from '../processes/pool-process.ts'
 import type { MoveWait } from '../running-work/move-waits.ts'
-import { firstShare } from './first-share.ts'
-import type { Observer } from './observer.ts'
+import { firstShare } from '../trial/first-share.ts'
+import { Observer } from '../trial/observer.ts'
+import { Stop } from './deploy-moves.ts'
+import { STUCK_MS } from './hanging.ts'
+import { hasNewTasks, isTrial } from './plan.ts'
+import type { Rollout, RolloutDeps } from './rollout.ts'
 
 /** Most workers of a class that return to the old code for a comparison, besides the suspects. */
 const COMPARED_MAX = 50
+/** Without a trial, new processes must survive their first work for this long. */
+const PROBATION_MS = 1_000
+const HOST_ENDED = 'the new host process has ended'
 
 export type TwoCodesDeps = Pick<
   RolloutDeps,
-  'hosts' | 'pools' | 'open' | 'mover' | 'releases' | 'slowTurns'
+  'hosts' | 'pools' | 'open' | 'mover' | 'releases' | 'slowTurns' | 'world'
 >
 
 interface TwoCodesInit {
-  readonly id: string
+  readonly plan: Pick<TrialInfo, 'id' | 'durationMs' | 'pace' | 'goesBack'>
   readonly rollout: Rollout
-  readonly observer: Observer
   readonly config: () => Config
+  /** Tells the fronts of `trialPool`. */
+  readonly announce: () => void
 }
 
 export class TwoCodes {
+  readonly rollout: Rollout
+  /** Undefined: the run has no trial. */
+  readonly observer: Observer | undefined
   readonly #deps: TwoCodesDeps
   readonly #init: TwoCodesInit
   /** Ends the moves to the new code. */
@@ -59,25 +70,20 @@ export class TwoCodes {
   #canaries: Stop | undefined
   /** Classes whose workers a move restarts. Each worker gets the new code once, and the old code once if that is undone. */
   #applications: readonly string[] = []
+  /** The test of the canaries. An urgent run goes on beside it. */
+  #canaryTest: Promise<void> | undefined
+  /** Without a trial: the new hosts, until they have passed their probation. */
+  #unproven: readonly HostProcess[] = []
+  #hasHeavyTasks = false
+  #tasksSwitch: Promise<void> | undefined
 
   constructor(deps: TwoCodesDeps, init: TwoCodesInit) {
     this.#deps = deps
     this.#init = init
-  }
-
-  /** See `Rollout`. */
-  get isFinal(): boolean {
-    return this.#init.rollout.isFinal
-  }
-
-  /** See `Rollout`. */
-  get awaitsFronts(): boolean {
-    return this.#init.rollout.awaitsFronts
-  }
-
-  /** See `Rollout`. */
-  get isHeld(): boolean {
-    return this.#init.rollout.isHeld
+    this.rollout = init.rollout
+    const { commands, generation } = init.rollout
+    if (isTrial(init.plan))
+      this.observer = new Observer({ ...deps, commands, clock: deps.world.clock }, generation)
   }
 
   /** Whether the new processes run. */
@@ -91,24 +97,22 @@ export class TwoCodes {
   }
 
   get trialPool(): TrialPool | undefined {
-    const stage = this.#stage
-    if (!this.#pool?.isUsable || !isAtLeast(stage, 'task-share') || isUndoing(stage))
-      return undefined
     const { tasks } = this.#init.config()
-    return { port: this.#pool.port, percent: this.#percentOf((name) => tasks.has(name)) }
+    const percent = this.#percentOf(this.#placements.compared.some((name) => tasks.has(name)))
+    return this.#pool?.isUsable && percent > 0 ? { port: this.#pool.port, percent } : undefined
   }
 
-  /** The share of the new code in the requests to some tasks or commands. */
-  #percentOf(isMeant: (name: string) => boolean): number {
-    if (!isAtLeast(this.#stage, 'task-share')) return 0
+  /** The share of the new code in the requests to tasks, or to a command. */
+  #percentOf(isCompared: boolean): number {
+    if (!hasNewTasks(this.#init.plan, this.#stage) || isUndoing(this.#stage)) return 0
     if (this.#stage === 'task-share') return 100 / SHARE_DIVISOR
-    return this.#placements.compared.some(isMeant) ? 50 : 100
+    return isCompared ? 50 : 100
   }
 
   /** The id of the trial while the new workers that it draws may belong in another process than the current one. */
   get drawingTrial(): string | undefined {
     const divides = this.#stage === 'share' || this.#placements.compared.length > 0
-    return divides ? this.#init.id : undefined
+    return divides && this.observer ? this.#init.plan.id : undefined
   }
 
   /** Some worker is on its way to the other code. */
@@ -118,9 +122,9 @@ export class TwoCodes {
 
   /** The process for a worker that opens now. Undefined: the current one. */
   hostFor(id: WorkerId): HostProcess | undefined {
-    if (this.#stage === 'starting' || isUndoing(this.#stage)) return undefined
+    if (!this.observer || this.#stage === 'starting' || isUndoing(this.#stage)) return undefined
     const name = formatWorkerId(id)
-    const isLot = isDrawn(name, this.#init.id)
+    const isLot = isDrawn(name, this.#init.plan.id)
     const host = this.#host?.isUsable ? this.#host : undefined
     if (this.#stage === 'share') return isLot || this.#share.has(name) ? host : undefined
     const isCompared = this.#placements.compared.includes(id.class) && this.#mayCompare(id.class)
@@ -130,51 +134,115 @@ export class TwoCodes {
   }
 
   async start(ownStatesOnly: boolean): Promise<ReleaseFacts> {
-    const { rollout, config } = this.#init
-    await this.#deps.hosts.started()
+    const { hosts, pools } = this.#deps
+    const { rollout, observer } = this
+    const { commands } = rollout
+    // A trial compares the new code with the running old code.
+    if (observer) await hosts.started()
     const { host, pool, migrated } = await rollout.start(ownStatesOnly)
     this.#host = host
     this.#pool = pool
+    if (!observer) this.#unproven = hosts.siblings(host)
     this.#applications = await host.call('applications')
-    const classes = [...config().classes.keys()]
-    const { commands } = rollout
-    const { all, added, stoppingFirst } = commands.names
-    commands.share((command) => this.#percentOf((name) => name === command) / 100)
-    this.#init.observer.add(this.#deps.hosts.generation, commands.pasts)
+    this.#hasHeavyTasks = !pools.isLight
+    const isCompared = (name: string) => this.#placements.comparedCommands?.includes(name) === true
+    commands.share((name) => this.#percentOf(isCompared(name)) / 100)
+    observer?.add(hosts.generation, commands.pasts)
+    const { classes, tasks } = this.#init.config()
     return {
       fingerprint: rollout.fingerprint,
-      classes,
-      tasks: [...config().tasks.keys(), ...all],
+      ownStatesOnly,
+      classes: [...classes.keys()],
+      tasks: [...tasks.keys()],
+      commands: commands.facts,
       oneWay: this.#oneWay,
       migrated,
-      added: [...rollout.added, ...added],
-      stoppingFirst,
+      added: rollout.added,
       applications: this.#applications,
+      hasHeavyTasks: this.#hasHeavyTasks,
     }
+  }
+
+  async tryAllStates(facts: ReleaseFacts): Promise<ReleaseFacts> {
+    await this.rollout.checkStoredStates(this.#host!, false)
+    return { ...facts, ownStatesOnly: false, oneWay: this.#oneWay }
   }
 
   /** Makes the changes of a stage in which new code serves. Throws why that has failed. `first`: see `TrialInfo.migrated`. */
   async enter(stage: Stage, first: readonly string[]): Promise<void> {
-    const { hosts, pools, releases } = this.#deps
-    const { rollout } = this.#init
+    const { rollout } = this
+    const { plan } = this.#init
+    if (stage !== 'accepted') this.#mustHaveHosts()
     // Something else than their code may have ended them.
     if (!this.#host?.isUsable) this.#host = await rollout.startHost()
-    if (!this.#pool?.isUsable) this.#pool = await pools.begin(rollout.generation)
-    if (this.stop.why !== undefined || stage === 'starting') return
-    await (stage === 'share' ? rollout.beforeFirstShare() : rollout.beforeAllWorkers())
-    if (this.stop.why !== undefined) return
+    if (!this.#pool?.isUsable) this.#pool = await this.#deps.pools.begin(rollout.generation)
+    this.stop.throwIfStopped()
+    if (stage === 'starting') return
+    if (stage === 'share') await rollout.beforeFirstShare()
+    else if (stage !== 'tasks-first') await rollout.beforeAllWorkers()
+    this.stop.throwIfStopped()
     this.#stage = stage
-    const wait = rollout.moves.beginStage(this.stop)
+    const mayWait = plan.pace !== 'prompt'
+    const wait = mayWait ? rollout.moves.beginStage(this.stop) : undefined
     if (stage === 'share') return this.#moveFirstShare(first, wait)
-    if (hosts.current?.generation !== rollout.generation) hosts.promote(this.#host)
+    if (stage !== 'tasks-first') await this.#moveAllWorkers(wait)
+    if (!hasNewTasks(plan, stage)) return
+    await rollout.commands.switchOver(() => rollout.isUrgent || !mayWait)
+    if (this.observer) return
+    this.#tasksSwitch ??= this.#untilTasksServe()
+    await this.#tasksSwitch
+  }
+
+  async #moveAllWorkers(wait: MoveWait | undefined): Promise<void> {
+    const { hosts, releases } = this.#deps
+    const { moves, generation } = this.rollout
+    const promote = (): void => {
+      if (hosts.current?.generation !== generation) hosts.promote(this.#host!)
+    }
+    // Without a trial, workers open with the old code until each class has started with the new code.
+    const isUntested = !this.observer && this.#stage === 'workers' && moves.hasDeferredTests
+    if (isUntested) void moves.afterTests().then(() => this.#canaries?.why ?? promote())
+    else promote()
     await releases.finish()
     await this.#moveAll(this.#left, wait)
-    if (isAtLeast(stage, 'task-share')) await rollout.commands.switchOver(() => rollout.isUrgent)
+    if (this.#unproven.length === 0 || this.#stage !== 'workers') return
+    await Promise.all([this.#canaryTest, moves.afterTests()])
+    this.#canaries?.throwIfStopped()
+    if (this.#init.config().classes.size > 0 || this.rollout.commands.facts.length > 0)
+      await this.#passProbation()
+    this.#unproven = []
+    // A worker may have been opening with the old code, and the new tasks may need its new methods.
+    await this.#moveAll(this.#left, wait)
+  }
+
+  /** Resolves when the fronts use only the new tasks and copies, and these serve at their usual speed. */
+  async #untilTasksServe(): Promise<void> {
+    const { pools } = this.#deps
+    const { commands } = this.rollout
+    this.#init.announce()
+    await Promise.all([
+      this.#init.config().tasks.size > 0 && pools.untilUnused(pools.current),
+      this.#hasHeavyTasks && this.rollout.briefly(pools.untilWarm(this.#pool!)),
+      commands.settle(),
+      commands.facts.some(({ stopsFirst }) => stopsFirst) && this.#passProbation(),
+    ])
+  }
+
+  async #passProbation(): Promise<void> {
+    await sleep(this.#deps.world.clock, PROBATION_MS)
+    this.#mustHaveHosts()
+    const [crash] = this.rollout.commands.crashes.new
+    if (crash !== undefined) throw new AriesError('ARIES_E_NO_TARGET', crash)
+  }
+
+  #mustHaveHosts(): void {
+    if (this.#unproven.some(({ port }) => port === 0))
+      throw new AriesError('ARIES_E_NO_TARGET', HOST_ENDED)
   }
 
   /** The workers with the old code that no probe has sent there. */
   get #left(): OpenEntry[] {
-    const { moves, generation } = this.#init.rollout
+    const { moves, generation } = this.rollout
     return moves.old(generation).filter(({ id }) => !this.#sentBack.has(formatWorkerId(id)))
   }
 
@@ -189,7 +257,7 @@ export class TwoCodes {
     const compared = new Set(placements.compared)
     for (const name of this.#sentBack) {
       const isOpenedForComparison =
-        isDrawn(name, this.#init.id) && compared.has(parseWorkerId(name).class)
+        isDrawn(name, this.#init.plan.id) && compared.has(parseWorkerId(name).class)
       if (!onOld.has(name) && !isOpenedForComparison) this.#move(name, 'new')
     }
   }
@@ -197,8 +265,8 @@ export class TwoCodes {
   /** No more tasks and workers get the new code. */
   recall(): void {
     for (const stop of [this.stop, this.#probes, this.#canaries])
-      stop?.because('the trial is undone')
-    this.#init.rollout.turnBack()
+      stop?.because('the deploy is undone')
+    this.rollout.turnBack()
     this.#stage = 'undoing'
     this.#placements = { onOld: [], onNew: [], compared: [] }
   }
@@ -206,7 +274,7 @@ export class TwoCodes {
   /** Ends new hosts that are blocked. Their workers open with the old code. */
   endBlockedHosts(): void {
     for (const host of this.#deps.hosts.serving) {
-      const isNew = host.generation === this.#init.rollout.generation && !host.retiring
+      const isNew = host.generation === this.rollout.generation && !host.retiring
       if (!isNew || host.silentMs < STUCK_MS) continue
       this.#deps.slowTurns.onHostEnded()
       host.cutOffAtOnce('the code on trial has blocked their host process')
@@ -216,27 +284,27 @@ export class TwoCodes {
   /** Moves all workers to the old code. Returns why some have stayed, by their names. */
   async moveBack(): Promise<Map<string, string>> {
     const { hosts, open } = this.#deps
-    const { generation, moves } = this.#init.rollout
-    await this.#init.rollout.commands.settle()
+    const { generation, moves } = this.rollout
+    await this.rollout.commands.settle()
     if (!this.#host) return new Map()
     await moves.afterTests()
-    const old = await this.#old()
-    if (hosts.current?.generation === generation) hosts.promote(old)
+    if (hosts.current?.generation === generation) hosts.promote(await this.#old())
     await Promise.all(
       hosts.serving
         .filter((host) => host.generation === generation)
         .map((host) => host.claimNone()),
     )
     const workers = Array.from(open.all()).filter(({ host }) => host.generation === generation)
-    return moves.these(workers, old, { isUrgent: true })
+    if (workers.length === 0) return new Map()
+    return moves.these(workers, await this.#old(), { isUrgent: true })
   }
 
   giveUp(): void {
-    this.#init.rollout.giveUp(this.#runningOldHost, { hasServed: true })
+    this.rollout.giveUp(this.#runningOldHost)
   }
 
   async accept(): Promise<void> {
-    const { rollout } = this.#init
+    const { rollout } = this
     this.#placements = { onOld: [], onNew: [], compared: [] }
     this.#sentBack.clear()
     this.#probes.because('the trial is accepted')
@@ -246,7 +314,7 @@ export class TwoCodes {
       throw new Error(
         'the host or pool processes with the new code have ended before the deploy was complete; see the log of the node',
       )
-    this.#deps.hosts.postponeSpare()
+    if (this.observer) this.#deps.hosts.postponeSpare()
     rollout.acceptWorkers(this.#host!)
     rollout.acceptTasks(this.#pool!)
     await rollout.commands.settle()
@@ -254,23 +322,21 @@ export class TwoCodes {
 
   async #moveFirstShare(first: readonly string[], wait: MoveWait | undefined): Promise<void> {
     const { hosts, open } = this.#deps
-    const { rollout } = this.#init
+    const { rollout } = this
     const isRepeated = this.#share.size > 0
-    const chosen = isRepeated ? [...this.#share] : this.#chooseShare()
-    for (const name of [...first, ...chosen]) this.#share.add(name)
+    if (!isRepeated && this.observer)
+      for (const name of this.#chooseShare(this.observer)) this.#share.add(name)
+    for (const name of first) this.#share.add(name)
     const entries = (names: Iterable<string>): OpenEntry[] =>
       Array.from(names).flatMap((name) => open.get(parseWorkerId(name)) ?? [])
     // The other workers may need the migrations when they start.
     await this.#moveAll(entries(first), wait)
     if (!isRepeated) {
-      const canaries = await rollout.findCanaries(({ id }) => this.#share.has(formatWorkerId(id)))
       const stop = new Stop()
       this.#canaries = stop
-      const untried = canaries.filter(
-        ([one]) => !first.some((name) => parseWorkerId(name).class === one?.id.class),
-      )
-      await rollout.moves.canaries(untried, this.#host!, { stop, wait, othersWait: true })
-      if (stop.why !== undefined) throw new Error(stop.why)
+      this.#canaryTest = this.#tryCanaries(first, stop, wait)
+      await rollout.briefly(this.#canaryTest)
+      stop.throwIfStopped()
     }
     await rollout.afterCanaries()
     // An earlier deploy has left them behind, and they may be failing.
@@ -285,8 +351,21 @@ export class TwoCodes {
     )
   }
 
-  #chooseShare(): string[] {
-    const { rollout, observer, id: trialId } = this.#init
+  async #tryCanaries(
+    first: readonly string[],
+    stop: Stop,
+    wait: MoveWait | undefined,
+  ): Promise<void> {
+    const { rollout } = this
+    const canaries = await rollout.findCanaries(({ id }) => this.#share.has(formatWorkerId(id)))
+    const untried = canaries.filter(
+      ([one]) => !first.some((name) => parseWorkerId(name).class === one?.id.class),
+    )
+    await rollout.moves.canaries(untried, this.#host!, { stop, wait })
+  }
+
+  #chooseShare(observer: Observer): string[] {
+    const { rollout } = this
     const byClass = Map.groupBy(rollout.moves.old(rollout.generation), ({ id }) => id.class)
     return [...byClass.values()].flatMap((workers) => {
       const candidates = workers.map(({ id, host }) => {
@@ -306,12 +385,12 @@ export class TwoCodes {
           ),
         }
       })
-      return firstShare(candidates, trialId)
+      return firstShare(candidates, this.#init.plan.id)
     })
   }
 
   async #moveAll(workers: readonly OpenEntry[], wait: MoveWait | undefined): Promise<void> {
-    const { moves, generation } = this.#init.rollout
+    const { moves, generation } = this.rollout
     const old = workers.filter(({ host }) => host.generation !== generation)
     const [stayed] = await moves.these(old, this.#host!, {
       stop: this.stop,
@@ -319,6 +398,8 @@ export class TwoCodes {
       wait,
     })
     if (stayed) throw new Error(`${stayed[0]} did not move: ${stayed[1]}`)
+    // A class whose test was deferred has failed it.
+    this.stop.throwIfStopped()
   }
 
   /** A twentieth of the busy workers of each class that is compared. During the first share, the old code has enough. */
@@ -344,7 +425,7 @@ export class TwoCodes {
         }))
       this.#compared.set(
         name,
-        firstShare(candidates, `${this.#init.id} again`).slice(0, COMPARED_MAX),
+        firstShare(candidates, `${this.#init.plan.id} again`).slice(0, COMPARED_MAX),
       )
     }
     return [...this.#compared.values()].flat()
@@ -354,12 +435,12 @@ export class TwoCodes {
   #move(name: string, side: Side): void {
     if (this.#moving.has(name)) return
     const worker = this.#deps.open.get(parseWorkerId(name))
-    const isThere = !worker || this.#init.observer.sideOf(worker.host) === side
+    const isThere = !worker || this.observer!.sideOf(worker.host) === side
     if (isThere && side === 'new') this.#sentBack.delete(name)
     if (isThere || !this.#host?.isUsable) return
     if (side === 'old') this.#sentBack.add(name)
     this.#moving.add(name)
-    const { moves } = this.#init.rollout
+    const { moves } = this.rollout
     const stop = this.#probes
     void (side === 'old' ? this.#old() : Promise.resolve(this.#host))
       .then((host) => moves.these([worker], host, { stop, wait: moves.beginWait(stop) }))
@@ -372,7 +453,7 @@ export class TwoCodes {
   }
 
   get #oneWay(): string[] {
-    return this.#init.rollout.oneWay.map((each) => each.class)
+    return this.rollout.oneWay.map((each) => each.class)
   }
 
   get #runningOldHost(): HostProcess | undefined {

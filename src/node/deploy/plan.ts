@@ -1,0 +1,105 @@
+/**
+ * The plan of a change of code: its stages, their times, and how many nodes may be in a stage at once. A deploy, a push, a
+ * rollback and a node that catches up all run this plan. Pure.
+ *
+ *     with a trial    starting → share → workers → task-share → tasks → accepted
+ *     without         starting → share → workers → tasks → accepted
+ *     to older code   starting → tasks-first → share → workers → accepted
+ *     an undo         [undoing-tasks →] undoing → [checking →] undone
+ *
+ * Newer tasks may call methods that only newer workers have. So no task is ever newer than a worker.
+ */
+import {
+  isAtLeast,
+  type NodeReport,
+  type Plan,
+  type ReleaseFacts,
+  type Stage,
+  type TrialInfo,
+} from '../../wire/trial.ts'
+
+export type Facts = Omit<ReleaseFacts, 'fingerprint' | 'ownStatesOnly'>
+
+export function isTrial({ durationMs }: Pick<Plan, 'durationMs'>): boolean {
+  return durationMs > 0
+}
+
+export function isUrgent({ pace }: Pick<Plan, 'pace'>): boolean {
+  return pace === 'urgent' || pace === 'forced'
+}
+
+/** Whether requests reach the new tasks and copies in this stage. */
+export function hasNewTasks({ goesBack }: Pick<Plan, 'goesBack'>, stage: Stage): boolean {
+  return isAtLeast(stage, goesBack ? 'tasks-first' : 'task-share')
+}
+
+/** The nodes that the run waits for. */
+export function presentNodes({ nodes, lostNodes, leftBehind = [] }: TrialInfo): string[] {
+  return nodes.filter(
+    (node) => !lostNodes.includes(node) && !leftBehind.some(({ id }) => id === node),
+  )
+}
+
+/** What the nodes together know of the new code. */
+export function factsOf(reports: Iterable<NodeReport>): Facts {
+  const all = [...reports].flatMap(({ release }) => release ?? [])
+  const joined = (part: Exclude<keyof Facts, 'commands' | 'hasHeavyTasks'>): string[] => [
+    ...new Set(all.flatMap((facts) => facts[part])),
+  ]
+  const commands = all.flatMap((facts) => facts.commands)
+  return {
+    classes: joined('classes'),
+    tasks: joined('tasks'),
+    commands: [...new Map(commands.map((command) => [command.name, command])).values()],
+    oneWay: joined('oneWay'),
+    migrated: joined('migrated'),
+    added: joined('added'),
+    applications: joined('applications'),
+    hasHeavyTasks: all.some(({ hasHeavyTasks }) => hasHeavyTasks),
+  }
+}
+
+/** The stages in which new code serves, with their times. What cannot be undone stays with the first share for a whole trial. */
+export function stagesOf(plan: Plan, facts: Facts): [Stage, number][] {
+  const { classes, tasks, commands, oneWay, migrated } = facts
+  const { durationMs, goesBack } = plan
+  if (!isTrial(plan)) {
+    const stages = goesBack ? ['tasks-first', 'share', 'workers'] : ['share', 'workers', 'tasks']
+    return stages.map((stage) => [stage as Stage, 0])
+  }
+  const shareMs = oneWay.length + migrated.length > 0 ? durationMs : durationMs / 2
+  if (tasks.length + commands.length === 0)
+    return [
+      ['share', shareMs],
+      ['workers', durationMs / 2],
+    ]
+  const tasksMs = classes.length === 0 ? durationMs / 2 : durationMs / 4
+  return [
+    ['share', classes.length === 0 ? 0 : shareMs],
+    ['workers', 0],
+    ['task-share', tasksMs],
+    ['tasks', tasksMs],
+  ]
+}
+
+/**
+ * The nodes that must not begin the present stage yet. Without a trial, code that ends old code as it starts is tried on one
+ * node at a time, so that the old code still runs elsewhere if it fails.
+ */
+export function heldNodes(info: TrialInfo, reports: ReadonlyMap<string, NodeReport>): string[] {
+  const { stage } = info
+  if (isTrial(info)) return []
+  const nodes = presentNodes(info)
+  const { classes, commands, hasHeavyTasks } = factsOf(reports.values())
+  const due = nodes.filter((node) => reports.get(node)?.reached !== stage)
+  if (stage === 'share' && classes.length > 0 && !isUrgent(info))
+    return due.filter((node) => !reports.get(node)?.isWaiting).slice(1)
+  if (stage !== 'tasks' && stage !== 'tasks-first') return []
+  const started = nodes
+    .flatMap((node) => (due.includes(node) ? [] : (reports.get(node)!.release?.commands ?? [])))
+    .flatMap(({ name, copies }) => (copies > 0 ? name : []))
+  const isUntried = commands.some(({ name, stopsFirst }) => stopsFirst && !started.includes(name))
+  if (isUntried && !isUrgent(info)) return due.slice(1)
+  // The warm pools take the requests that the cold pools cannot.
+  return hasHeavyTasks ? due.slice(Math.max(1, Math.floor(nodes.length / 2))) : []
+}

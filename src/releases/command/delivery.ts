@@ -1,0 +1,111 @@
+/** Brings a release to the members, and has them check it. Nothing that clients meet changes yet. */
+import { Readable } from 'node:stream'
+import { buffer } from 'node:stream/consumers'
+import { bytes, count } from '../../admin/text.ts'
+import { bytesOf, changesOf, contentsOf, type Manifest, refuse } from '../shared/manifest.ts'
+import { LONG_STEP_MS, type Offer } from '../shared/steps.ts'
+import type { Tools } from './change-terms.ts'
+import type { Reached } from './cluster.ts'
+import type { Packed } from './pack.ts'
+import type { Staging } from './staging.ts'
+import { changeLines } from './texts.ts'
+
+/** A member ends a fetch when its peer falls silent, and the heartbeats notice a silent member. */
+const NO_TIME_LIMIT = 0
+
+export class Delivery {
+  sentBytes = 0
+  readonly #staging: Staging
+  readonly #tools: Tools
+  /** Of the release that was accepted when the change began. */
+  #before: Manifest | undefined
+
+  constructor(staging: Staging, tools: Tools) {
+    this.#staging = staging
+    this.#tools = tools
+  }
+
+  async deliver(): Promise<void> {
+    const { release, packed, warnings } = this.#staging.plan
+    const { remark, signal } = this.#tools
+    this.#before = await this.#manifestOf(this.#staging.cluster.ledger.accepted)
+    for (const line of warnings?.(this.#before) ?? []) remark(line)
+    const deliver = async (member: Reached): Promise<void> => {
+      if (packed) return this.#send(member, packed)
+      const { warning } = await member.client.call('fetch', this.#staging.push, NO_TIME_LIMIT)
+      if (warning) remark(`warning: ${member.id}: ${warning}`)
+    }
+    // The members of a machine share its folder.
+    const byFolder = new Map<string, Promise<void>>()
+    const deliverOnce = async (member: Reached): Promise<void> => {
+      const { folderId } = member.state
+      const first = byFolder.get(folderId)
+      if (!first) return byFolder.set(folderId, deliver(member)).get(folderId)
+      await first
+      // The clone of a machine has the same id if the memory was cloned, too.
+      const { releases } = await member.client.call('state', {})
+      if (!releases.includes(release)) await deliver(member)
+    }
+    const served = await this.#staging.cluster
+      .some(this.#staging.cluster.members, deliverOnce)
+      .finally(() => signal.throwIfAborted())
+    const machines = new Set(Array.from(served.keys(), ({ state }) => state.folderId))
+    if (packed) remark(`sent ${bytes(this.sentBytes)} to ${count(machines.size, 'machine')}`)
+  }
+
+  async #send({ client }: Reached, { folder, manifest, text }: Packed): Promise<void> {
+    const { push } = this.#staging
+    const { signal } = this.#tools
+    const { missing = [] } = await client.read<Offer>(client.stream('offer', push, text))
+    if (missing.length === 0) return
+    signal.throwIfAborted()
+    const entries = missing.map((i) => manifest.entries[i]!)
+    const contents = Readable.from(contentsOf(folder, entries), { objectMode: false, signal })
+    await client.read(client.stream('fill', push, contents))
+    this.sentBytes += bytesOf(entries)
+  }
+
+  async check(): Promise<void> {
+    const { members } = this.#staging.cluster
+    const { remark, confirm, signal } = this.#tools
+    const { release, packed } = this.#staging.plan
+    // A running member of 0.9.0 expects `knowsPushCommands`.
+    const input = { ...this.#staging.push, isRollback: !packed, knowsPushCommands: true }
+    const check = ({ client }: Reached) => client.call('check', input, LONG_STEP_MS)
+    const before = this.#before
+    const [findings, after] = await Promise.all([
+      this.#staging.cluster.some(members, check, { judges: true }),
+      packed?.manifest ?? this.#manifestOf(release),
+    ])
+    this.#staging.findings = findings
+    const all = [...findings.values()]
+    for (const line of changeLines(findings, before && after && changesOf(before, after)))
+      remark(line)
+    signal.throwIfAborted()
+    const losses = [...new Set(all.flatMap((each) => each.losses))]
+    const risks = [
+      losses.length > 0 &&
+        `This removes ${losses.join(', ')}, which had traffic in the last 15 minutes.`,
+      all.some(({ hasLostDirectory }) => hasLostDirectory) &&
+        'Outside its linked folders, the tasks and workers of this release will not find the files that they have written to their working directory, and cannot keep new files.',
+      // A firewall may admit only the nodes, so this is no objection.
+      all.every(({ storeProblem }) => storeProblem) &&
+        `The fronts cannot open the store (${all[0]!.storeProblem}). If the new nodes cannot open it either, all later pushes fail, because a push needs the store.`,
+    ].filter((risk) => risk !== false)
+    if (risks.length > 0 && !(await confirm(`${risks.join(' ')} Go on?`)))
+      refuse('the change was not confirmed at the prompt, so the command stops')
+  }
+
+  async #manifestOf(release: string | undefined): Promise<Manifest | undefined> {
+    if (release === undefined) return undefined
+    try {
+      const text = await buffer(
+        await this.#staging.cluster.members[0]!.client.stream('manifest', { release }),
+      )
+      return JSON.parse(text.toString()) as Manifest
+    } catch {
+      // It serves only to list the changed files.
+      return undefined
+    }
+  }
+}
