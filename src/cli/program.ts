@@ -396,7 +396,7 @@ All nodes switch at once. Slow turns finish, unless their class hangs. With --fo
     .addOption(
       new Option(
         '--cancel',
-        'undo the code that is on trial, or stop a deploy that waits for responses; with --finish-timeout, also end old processes',
+        'undo the running deploy or trial; with --finish-timeout, also end old processes',
       ).conflicts(['trial', 'node']),
     )
     .addOption(FINISH_TIMEOUT)
@@ -404,12 +404,11 @@ All nodes switch at once. Slow turns finish, unless their class hangs. With --fo
 New processes load the modules, and the workers move into them while they serve. No request is lost.
 New tasks serve when the workers of all nodes have the new code. If another deploy runs, it waits for it.
 
-Without a trial, nodes are deployed one after another, and on each node one worker of each class moves
-first. A node that only waits for responses does not hold up the next. The deploy stops at the first
-failure, and workers that have not moved stay on the old code.
+Without a trial, one worker of each class moves first, on one node after another, and then all others.
+With a trial, a twentieth of the workers gets the new code first, then all work.
 
-With a trial, a twentieth of the workers gets the new code first, then all work. Ctrl-C undoes it.
-The trial goes on if the command ends otherwise. See docs/reference/deploys.md.`)
+A failure or Ctrl-C undoes the deploy on all nodes. The deploy goes on if the command ends otherwise.
+See docs/reference/deploys.md.`)
     .example('aries deploy', 'aries deploy --trial 2m')
     .runs(async () => (await import('./deploy/deploy.ts')).deploy)
   reading(program, 'restart', 'restart members without losing requests (rolling upgrade)')

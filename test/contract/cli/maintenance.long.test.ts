@@ -48,40 +48,20 @@ t.test('drain shows how many workers remain while it waits, and why some stay', 
   t.match(stderr, /\nn1: 1 worker left\n/)
 })
 
-t.test('a deploy that stops names the nodes with the new code', async (t) => {
-  const report = { generation: 2, moved: 0, left: 1, ms: 1 }
-  const answers = ['n1', 'n2'].map((node) => ({
-    ...report,
-    node,
-    failure: node === 'n1' ? null : 'it does not start',
-  }))
-  const { code, stdout } = await asked(
-    t,
-    {
-      'GET /api/cluster': CLUSTER,
-      'GET /api/status': STATUS,
-      'POST /api/nodes/{id}/deploy': async () => answers.shift()!,
-    },
-    ['deploy'],
-  )
-  t.equal(code, 1)
-  t.match(
-    stdout,
-    /n2 stays on the old code with .*: it does not start\nthe new code is already on n1: fix/,
-  )
-})
+const RUN = { id: 'a', nodes: ['n1', 'n2'], lostNodes: [], durationMs: 0, stage: 'starting' }
 
-t.test('a deploy continues when its output is closed', async (t) => {
-  const report = { node: 'n', moved: 0, left: 0, failure: null, ms: 1, generation: 2 }
+t.test('a deploy ends well when its output is closed', async (t) => {
+  const reports = RUN.nodes.map((node) => ({ node, moved: 0, failure: null, ms: 1, generation: 2 }))
   const stub = await stubAdmin(t, {
     'GET /api/cluster': CLUSTER,
     'GET /api/status': STATUS,
-    'POST /api/nodes/{id}/deploy': report,
+    'POST /api/nodes/{id}/trial': RUN,
+    'GET /api/trials': [{ ...RUN, stage: 'accepted', isOver: true, reports }],
   })
-  const command = startAries(['deploy', '--node', 'n1', 'n2', '--admin', stub.address])
+  const command = startAries(['deploy', '--node', 'n2', 'n1', '--admin', stub.address])
   command.stopReading()
   t.match(await command.ended, { code: 0 })
-  t.ok(stub.posts.includes('/api/nodes/n2/deploy'))
+  t.strictSame(stub.posts, ['/api/nodes/n2/trial'])
 })
 
 t.test('Ctrl-C before the first node changes nothing', async (t) => {
@@ -97,21 +77,27 @@ t.test('Ctrl-C before the first node changes nothing', async (t) => {
 })
 
 t.test('Ctrl-C calls a deploy off, and a drain', async (t) => {
-  const moved = { moved: 0, left: 0, failure: null, ms: 1, generation: 2 }
+  const reports = RUN.nodes.map((node) => ({ node, moved: 0, failure: 'the deploy was cancelled' }))
   const answers: Answers = {
     'GET /api/cluster': CLUSTER,
     'GET /api/status': STATUS,
-    'POST /api/nodes/{id}/deploy': () => callOff(command).then(() => ({ node: 'n1', ...moved })),
+    'POST /api/nodes/{id}/trial': () => callOff(command).then(() => RUN),
+    'GET /api/trials': async () => [{ ...RUN, isOver: stub.posts.length > 1, reports }],
+    'POST /api/trials/cancel': [RUN],
     'POST /api/nodes/{id}/drain': () => callOff(command).then(() => DRAINED),
     'POST /api/nodes/{id}/undrain': {},
   }
   const stub = await stubAdmin(t, answers)
   let command = startAries(['deploy', '--admin', stub.address])
-  t.match(await command.ended, { code: 1, stdout: /^n1 runs the new code/ })
-  t.strictSame(stub.posts, ['/api/nodes/n1/deploy'], 'not n2')
+  const stays = 'stays on the old code with all workers'
+  t.has(await command.ended, {
+    code: 1,
+    stdout: `n1 ${stays}: the deploy was cancelled\nn2 ${stays}\n`,
+  })
+  t.strictSame(stub.posts, ['/api/nodes/n1/trial', '/api/trials/cancel'])
   command = startAries(['drain', 'n1', '--admin', stub.address])
   t.match(await command.ended, { code: 1, stdout: '', stderr: /n1 is back in use/ })
-  t.strictSame(stub.posts.slice(1), ['/api/nodes/n1/drain', '/api/nodes/n1/undrain'])
+  t.strictSame(stub.posts.slice(2), ['/api/nodes/n1/drain', '/api/nodes/n1/undrain'])
 })
 
 t.test('Ctrl-C calls a restart off', async (t) => {

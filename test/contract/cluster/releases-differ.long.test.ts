@@ -54,25 +54,22 @@ t.test('a task may call a new method of a worker in the same release', async (t)
   t.same([...answers], ['100', '119'])
 })
 
-t.test(
-  'a deploy that is cancelled while its processes start does not hold its workers',
-  async (t) => {
-    const gate = join(folder, 'gate')
-    const slow = `import { existsSync, writeFileSync } from 'node:fs'
+t.test('a deploy that is cancelled while its processes start keeps the old code', async (t) => {
+  const gate = join(folder, 'gate')
+  const slow = `import { existsSync, writeFileSync } from 'node:fs'
 import { setTimeout } from 'node:timers/promises'
 const gate = ${JSON.stringify(gate)}
 writeFileSync(gate + '.reached', '')
 while (existsSync(gate)) await setTimeout(20)`
-    writeFileSync(gate, '')
-    copy('cart.mjs', `${slow}\n${cart('gross() { return 119 }')}`, ['n1'])
-    const deploying = cluster.post('/api/nodes/n1/deploy', { holdsWorkers: true })
-    await until('the new code loads', () => existsSync(`${gate}.reached`), 120_000)
-    await cluster.post('/api/trials/cancel')
-    rmSync(gate)
-    t.match(await deploying, { body: { failure: 'the deploy was cancelled' } })
-    copy('cart.mjs', cart('gross() { return 119 }'), ['n1'])
-  },
-)
+  writeFileSync(gate, '')
+  copy('cart.mjs', `${slow}\n${cart('gross() { return 119 }')}`, ['n1'])
+  const deploying = cluster.post('/api/nodes/n1/deploy')
+  await until('the new code loads', () => existsSync(`${gate}.reached`), 120_000)
+  await cluster.post('/api/trials/cancel')
+  rmSync(gate)
+  t.match(await deploying, { body: { failure: 'the deploy was cancelled' } })
+  copy('cart.mjs', cart('gross() { return 119 }'), ['n1'])
+})
 
 t.test('a node with stale files is not said to run the new code', async (t) => {
   t.same([await metric('code'), await metric('config')], ['0', '0'])
