@@ -17,7 +17,7 @@ import type { HostAddress } from '../wire/headers.ts'
 import { Links } from '../wire/links.ts'
 import type { ResponseQuery } from '../wire/rpc.ts'
 import { type ApplicationLoad, applicationOf } from '../worker/application.ts'
-import { BEFORE_DEPLOY, schemaOf } from '../worker/worker.ts'
+import { BEFORE_DEPLOY } from '../worker/worker.ts'
 import { workersBy } from '../worker/workers.ts'
 import { Applications } from './applications/applications.ts'
 import { messageOf } from './authors/author-errors.ts'
@@ -367,7 +367,7 @@ export class Host {
     /** Loads the class. */
     version: (of: { class: string }) => this.#classes.load(of.class).then(versionOf),
     /** Empty: the class has no `schema`. */
-    schema: async (of: { class: string }) => schemaOf(await this.#classes.load(of.class)) ?? [],
+    schema: async (of: { class: string }) => (await this.#classes.load(of.class)).schema ?? [],
     /** Loads every class now. Rejects with the error of one that fails to load. */
     load: () => this.#classes.loadAll(),
     /** See `ClassLoader.probe`. */

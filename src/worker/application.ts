@@ -28,8 +28,6 @@ export interface ApplicationManager {
   load<T>(load: () => Promise<T>): Promise<T>
   /** A load has ended. `failure` is undefined after a success. */
   onLoadEnded(failure: { readonly error: unknown } | undefined): void
-  /** Only for an application that is bundled with Aries 0.8.0, whose `server.close` waits for it. */
-  untilResponsesEnd(): Promise<void>
 }
 
 export class Application {
@@ -71,7 +69,7 @@ export class Application {
   }
 }
 
-/** Undefined: the class is not of `workerFromNode`, or of a copy of Aries before 0.8.0. */
+/** Undefined: the class is not of `workerFromNode`. */
 export function applicationOf(workerClass: object | undefined): Application | undefined {
   return (workerClass as { readonly [APPLICATION]?: Application } | undefined)?.[APPLICATION]
 }

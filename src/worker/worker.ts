@@ -101,14 +101,11 @@ export abstract class Worker<S extends object = Record<string, unknown>> {
   /**
    * A list of SQL statements that create the tables of `sql`. Each entry runs once for each worker, in
    * order. To change the tables, add entries: older code never opens a database that has run more of
-   * them. If it is anything else, Aries ignores it: the class may use the name for itself.
+   * them.
    */
-  static readonly schema?: unknown
-  /**
-   * An object with functions that statements of `sql` can call: `SELECT slug(title) FROM posts`. See
-   * `SqlFunctions`. Aries ignores everything else: the class may use the name for itself.
-   */
-  static readonly sqlFunctions?: unknown
+  static readonly schema?: readonly string[] | undefined
+  /** Functions that statements of `sql` can call: `SELECT slug(title) FROM posts`. */
+  static readonly sqlFunctions?: SqlFunctions
 
   readonly key: string
   readonly className: string
@@ -122,7 +119,7 @@ export abstract class Worker<S extends object = Record<string, unknown>> {
   /** Other workers, for `fetch` and method calls. */
   readonly workers: Workers
   /** The SQLite database of a class with a `schema`. It moves with the worker, as `state` does. */
-  declare readonly sql: Sql
+  readonly sql: Sql
   readonly #alarm: AlarmSetting
   readonly #life: WorkerLife | undefined
 
@@ -136,9 +133,7 @@ export abstract class Worker<S extends object = Record<string, unknown>> {
     this.workers = context.workers
     this.#alarm = context.alarm
     this.#life = context.life
-    // The author's class may define its own member `sql`.
-    const hasOwn = 'sql' in (this as object)
-    if (!hasOwn) this.sql = context.sql ?? noSql
+    this.sql = context.sql ?? noSql
   }
 
   /**
@@ -188,12 +183,6 @@ export abstract class Worker<S extends object = Record<string, unknown>> {
    * worker begins anew with its stored state, and its running and waiting events fail too. Only a
    * class with `static interleaving = true` needs it: others handle one event at a time.
    */
-  blockConcurrencyWhile<T, Own = never>(
-    work: (() => Promise<T>) | NoInfer<Own>,
-    ...own: NoInfer<Own>[]
-  ): Promise<T> | NoInfer<Own>
-  /** A class can have any method of its own with this name: TypeScript compares overloads with `any` for `Own`. */
-  blockConcurrencyWhile<Own = never>(...own: NoInfer<Own>[]): NoInfer<Own>
   blockConcurrencyWhile<T>(work: () => Promise<T>): Promise<T> {
     const { order } = this.#life ?? {}
     return order ? order.block(work) : work()
@@ -256,19 +245,6 @@ function needsSchema(): never {
   )
 }
 
-/** The `schema` of a class with a database. Undefined for other classes. */
-export function schemaOf({ schema }: { readonly schema?: unknown }): readonly string[] | undefined {
-  // Statements contain whitespace. A list of names, such as columns, is a member of the author's own.
-  const isStatement = (entry: unknown): boolean => typeof entry === 'string' && /\s/.test(entry)
-  return Array.isArray(schema) && schema.every(isStatement) ? schema : undefined
-}
-
-/** The functions among the `sqlFunctions` of a class. */
-export function sqlFunctionsOf({ sqlFunctions }: Pick<WorkerClass, 'sqlFunctions'>): SqlFunctions {
-  const entries = Object.entries(Object(sqlFunctions) as SqlFunctions)
-  return Object.fromEntries(entries.filter(([, value]) => typeof value === 'function'))
-}
-
 function timeOf(at: unknown): number | null {
   const atMs = at === null ? null : Math.ceil(Number(at))
   if (atMs === null || (atMs >= 0 && atMs <= ALARM_MS_MAX)) return atMs
@@ -301,8 +277,8 @@ export interface WorkerClass {
   readonly durability?: Durability
   readonly version?: number
   readonly migrate?: Migrate
-  readonly schema?: unknown
-  readonly sqlFunctions?: unknown
+  readonly schema?: readonly string[] | undefined
+  readonly sqlFunctions?: SqlFunctions
   readonly [SQL_DIALECT]?: SqlDialect
   readonly [ANSWER_METHOD]?: string
   readonly [BEFORE_DEPLOY]?: (workers: Workers) => Promise<readonly string[]>

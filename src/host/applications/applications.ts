@@ -87,7 +87,6 @@ export class Applications {
           class: name,
           error: failure && messageOf(failure.error),
         }),
-      untilResponsesEnd: () => this.untilResponsesEnd(),
     }
     if (this.#isOwn(name)) this.#ownClass = name
     controlLoop.tell('application', { isLoading: false })

@@ -10,7 +10,6 @@ import type { ApplicationLoad } from '../../worker/application.ts'
 import { defaultOf } from '../../worker/author-import.ts'
 import type { SectionState } from '../../worker/state.ts'
 import type { WorkerClass } from '../../worker/worker.ts'
-import { schemaOf, sqlFunctionsOf } from '../../worker/worker.ts'
 import { probeApplication, readApplication } from '../authors/application-files.ts'
 import { describeLoadError, FailedModules } from '../authors/author-errors.ts'
 import { hasDurableSessions } from './sessions/session-log.ts'
@@ -63,16 +62,16 @@ export class ClassLoader {
 
   /** Collects the state of a worker that arrives here, which may have a large database. */
   async sectionsFor(name: string): Promise<Map<string, Uint8Array>> {
-    const hasSchema = schemaOf(await this.load(name)) !== undefined
+    const hasSchema = (await this.load(name)).schema !== undefined
     return hasSchema && this.#sql ? new this.#sql.ArrivingSections() : new Map()
   }
 
   /** Throws if the state has a database of older code, and an entry of its schema was edited since. */
   checkSchemaEdits(name: string, state: SectionState, before: readonly string[]): void {
     const loaded = this.#classes.get(name)
-    const schema = loaded && schemaOf(loaded)
+    const schema = loaded?.schema
     if (!schema || !this.#sql?.hasDatabase(state)) return
-    this.#sql.checkEdits(before, schema, sqlFunctionsOf(loaded))
+    this.#sql.checkEdits(before, schema, loaded.sqlFunctions)
   }
 
   loaded(name: string): WorkerClass | undefined {
@@ -108,7 +107,7 @@ export class ClassLoader {
 
   async #load(name: string, file: string): Promise<WorkerClass> {
     const loaded = await importClass(name, file)
-    if (schemaOf(loaded)) {
+    if (loaded.schema) {
       const sql = await import('./sql/index.ts')
       if (!this.#sql) this.#warnOfMemory()
       this.#sql = sql
@@ -210,13 +209,17 @@ async function faultOf(workerClass: WorkerClass): Promise<string | undefined> {
     return "static durability is neither 'strict' nor 'relaxed'"
   if (durability === 'relaxed' && hasDurableSessions(workerClass))
     return "durable sessions need static durability = 'strict'"
-  const schema = schemaOf(workerClass)
+  const { schema, sqlFunctions = {} } = workerClass
   if (schema === undefined) return undefined
+  if (!Array.isArray(schema) || !schema.every((entry) => typeof entry === 'string'))
+    return 'static schema is not a list of SQL statements; if it is a member of your own, rename it'
+  if (!Object.values(Object(sqlFunctions)).every((value) => typeof value === 'function'))
+    return 'static sqlFunctions is not an object of functions'
   if (version > VERSION_MAX || schema.length > SCHEMA_LENGTH_MAX)
     return `the limit for static version is ${VERSION_MAX}, and the limit for the length of static schema is ${SCHEMA_LENGTH_MAX}`
   try {
     const sql = await import('./sql/index.ts')
-    sql.checkSchema(schema, sqlFunctionsOf(workerClass))
+    sql.checkSchema(schema, sqlFunctions)
     return undefined
   } catch (error) {
     return toAriesError(error).message

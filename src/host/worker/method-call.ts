@@ -10,7 +10,7 @@ import { messageOf } from '../authors/author-errors.ts'
 import { isPromise } from './turns/turn.ts'
 
 /** Methods of `Worker` that a class can replace by methods for callers. */
-const REPLACEABLE: ReadonlySet<string> = new Set(['blockConcurrencyWhile', 'delete', 'waitUntil'])
+const REPLACEABLE: ReadonlySet<string> = new Set(['delete', 'waitUntil'])
 /** Methods that callers may not call, even if a class overrides them. */
 const NOT_FOR_CALLERS: ReadonlySet<string> = new Set([
   ...Object.getOwnPropertyNames(Object.prototype),

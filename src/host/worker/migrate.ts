@@ -8,7 +8,6 @@ import {
 } from '../../store/class-version.ts'
 import type { SectionState, State } from '../../worker/state.ts'
 import type { WorkerClass } from '../../worker/worker.ts'
-import { schemaOf } from '../../worker/worker.ts'
 import type { WorkerDatabase } from './sql/worker-database.ts'
 import { isPromise } from './turns/turn.ts'
 
@@ -17,7 +16,7 @@ const VERSION_DEFAULT = 1
 /** See `src/store/class-version.ts`. */
 export function versionOf(workerClass: WorkerClass): number {
   const { version = VERSION_DEFAULT } = workerClass
-  return joinVersion({ version, schemaLength: schemaOf(workerClass)?.length })
+  return joinVersion({ version, schemaLength: workerClass.schema?.length })
 }
 
 /** Whether a state of that version must be migrated before the class can use it. */

@@ -28,6 +28,14 @@ const REFUSED: Record<string, [text: string, why: RegExp]> = {
     "export default class extends Scripted { static schema = ['CREATE TABLE a(b)', 'CREATE TABEL c(d)'] }",
     /schema\[1\] failed: near ."TABEL/,
   ],
+  mixed: [
+    "export default class extends Scripted { static schema = ['CREATE TABLE a(b)', undefined] }",
+    /mixed\.mjs: static schema is not a list of SQL statements/,
+  ],
+  uncallable: [
+    "export default class extends Scripted { static schema = []; static sqlFunctions = { a: 'b' } }",
+    /uncallable\.mjs: static sqlFunctions is not an object of functions/,
+  ],
   temporary: [
     "export default class extends Scripted { static schema = ['CREATE TEMP TABLE a(b)'] }",
     /schema\[0\] failed: .*temporary tables/,

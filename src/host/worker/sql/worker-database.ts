@@ -29,7 +29,6 @@ import {
 } from '../../../worker/sql.ts'
 import type { SectionState } from '../../../worker/state.ts'
 import type { WorkerClass } from '../../../worker/worker.ts'
-import { schemaOf, sqlFunctionsOf } from '../../../worker/worker.ts'
 import { ArrivingSections, LARGE_BYTES } from './arriving-sections.ts'
 import { copyGroups, DatabaseDraft, draftOf } from './database-draft.ts'
 import { Erasure } from './erasure.ts'
@@ -60,10 +59,9 @@ export function openDatabase(
   workerClass: WorkerClass,
   bytesMax: () => number,
 ): WorkerDatabase | undefined {
-  const schema = schemaOf(workerClass)
+  const { schema, sqlFunctions: functions = {} } = workerClass
   if (!schema) return undefined
   const dialect = workerClass[SQL_DIALECT]
-  const functions = sqlFunctionsOf(workerClass)
   return new WorkerDatabase({ state, schema, bytesMax, dialect, functions })
 }
 

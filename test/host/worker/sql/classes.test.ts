@@ -13,8 +13,6 @@ import { type State, Worker } from '../../../../src/worker/index.ts'
 t.test('versions of classes with and without a database', async (t) => {
   class Plain extends Worker {
     static override readonly version: number = 3
-    // No statements, but names of the author's own.
-    static override readonly schema = ['a', 'b']
     override fetch(): Response {
       return new Response()
     }
