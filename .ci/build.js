@@ -165,7 +165,7 @@ function buildOf(entryPoints) {
     splitting: true,
     format: 'esm',
     platform: 'node',
-    target: 'node24',
+    target: 'node26',
     // piscina starts a file of its own as a thread; the other is optional for pg.
     external: ['aries', 'piscina', 'pg-native'],
     // For packages in CommonJS.

@@ -18,7 +18,6 @@ jobs:
       fail-fast: false
       matrix:
         os: [ubuntu-24.04, ubuntu-24.04-arm, macos-15]
-        node: [24, 26]
     runs-on: ${{ matrix.os }}
     timeout-minutes: 45
     steps:
@@ -29,13 +28,10 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v5
         with:
-          node-version: ${{ matrix.node }}
+          node-version: 26
           check-latest: true
           cache: npm
       - run: npm ci
-      - name: Use Node 24 in place of the pinned one
-        if: matrix.node == 24
-        run: rm -r node_modules/node node_modules/.bin/node
       - if: runner.os == 'Linux'
         run: sudo .ci/install-programs
       - run: npm run check

@@ -1,33 +1,21 @@
 /** Writes to a blocking socket without waiting. Node could only make the socket non-blocking, for all who share it. */
 import { withoutWarnings } from './experimental.ts'
 
-/** The parts of `node:ffi` that are used here. */
-interface Ffi {
-  readonly DynamicLibrary: new (
-    path: null,
-  ) => { getFunction<T>(name: string, signature: { arguments: string[]; return: string }): T }
-  getInt32(pointer: bigint, offset: number): number
-}
-
-type Send = (fd: number, chunk: Buffer, bytes: bigint, flags: number) => number
-
 const MSG_DONTWAIT = 0x40
 
-/** Returns a function like `writeSync`. Undefined on other systems than Linux, and before Node 26.1. */
+/** Returns a function like `writeSync`. Undefined on other systems than Linux, and with `--no-experimental-ffi`. */
 export function loadSendNow(): ((fd: number, chunk: Buffer) => number) | undefined {
   if (process.platform !== 'linux') return undefined
-  const ffi = withoutWarnings(
-    () => process.getBuiltinModule('node:ffi') as unknown as Ffi | undefined,
-  )
+  const ffi = withoutWarnings(() => process.getBuiltinModule('node:ffi'))
   if (ffi === undefined) return undefined
   // Not imported, because that would read `process.stderr` before `replacePipedStreams` can run.
   const { getSystemErrorName } = process.getBuiltinModule('node:util')
   const library = new ffi.DynamicLibrary(null)
-  const send = library.getFunction<Send>('send', {
+  const send = library.getFunction('send', {
     arguments: ['int32', 'pointer', 'uint64', 'int32'],
     return: 'int32',
   })
-  const errnoAt = library.getFunction<() => bigint>('__errno_location', {
+  const errnoAt = library.getFunction('__errno_location', {
     arguments: [],
     return: 'pointer',
   })()

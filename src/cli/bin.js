@@ -17,7 +17,7 @@ const {
 const { dirname, join, relative, resolve, sep } = require('node:path')
 const { fileURLToPath, pathToFileURL } = require('node:url')
 
-const WANTED = [24, 20]
+const WANTED = [26, 1]
 const here = dirname(fileURLToPath(import.meta.url))
 const built = join(here, '..', '..', 'dist', 'src', 'cli', 'main.js')
 const main = runsBuilt() ? built : join(here, 'main.ts')
@@ -130,7 +130,7 @@ if (newEnough()) {
   const node = pinnedNode()
   if (node === undefined) {
     const how = here.split(sep).includes('node_modules')
-      ? 'run `npm install node@24` in your project'
+      ? 'run `npm install node@26` in your project'
       : `run \`npm ci\` in ${join(here, '..', '..')}`
     console.error(
       `aries: needs Node.js ${WANTED.join('.')} or newer; this is ${process.versions.node}.\n` +

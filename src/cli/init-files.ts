@@ -18,7 +18,7 @@ export function manifestOf(name: string, aries: string): Manifest {
     type: 'module',
     scripts: { start: 'aries dev', test: 'node --test', typecheck: 'tsc' },
     dependencies: { aries },
-    devDependencies: { '@types/node': '^24.0.0', typescript: '^7.0.0' },
+    devDependencies: { '@types/node': '^26.0.0', typescript: '^7.0.0' },
   }
 }
 

@@ -2,7 +2,6 @@
 
 import { Socket } from 'node:net'
 import { inspect } from 'node:util'
-import { setFlagsFromString } from 'node:v8'
 import { dieWithParent, entryUrl, PARENT } from '../base/child-process.ts'
 import { collectAtRest } from '../base/garbage.ts'
 import { reportLimitsTo } from '../base/limits.ts'
@@ -31,16 +30,6 @@ import { importedFile } from './worker/class-loader.ts'
 import { record } from './worker/turns/flight-recorder.ts'
 import { currentTurn, runningWorker } from './worker/turns/turn.ts'
 import { watchUnawaitedWork } from './worker/turns/unawaited.ts'
-
-/*
- * State sections are stored outside the V8 heap. By default V8 compares their size with the growth
- * limit of the heap alone. A host with a small heap then runs a full collection for every few
- * megabytes that arrive: twenty times for 100 MB, each with a pause of milliseconds. With this flag V8
- * counts both under one limit. The flag exists in V8 13; other versions may not know it.
- */
-if (process.versions.v8.startsWith('13.')) {
-  setFlagsFromString('--external-memory-accounted-in-global-limit')
-}
 
 resolveAriesForAuthors()
 installCodeHooks()

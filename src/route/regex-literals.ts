@@ -30,9 +30,7 @@ export function requiredLiterals(source: string): Literals[] {
 
 /** It has no repetition, so it cannot backtrack. With `u`, it folds case as RE2 does. */
 export function searchFor(literals: Literals): RegExp {
-  const escaped = Array.from(new Set(literals), (text) =>
-    text.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&'),
-  )
+  const escaped = Array.from(new Set(literals), (text) => RegExp.escape(text))
   return new RegExp(escaped.join('|'), 'iu')
 }
 

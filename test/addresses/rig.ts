@@ -1,7 +1,6 @@
 /** Fronts on machines of their own that share addresses, and one node. Clients and commands run at the switch. */
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
 import { closeSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
-import { builtinModules } from 'node:module'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { aries, inheritedEnv, MAIN, type Outcome } from '../helpers/aries.ts'
@@ -28,8 +27,7 @@ const PASSWORD = 'the password of the page'
 
 /** The reason to skip a test of virtual IPs, or false. Call it after `inOwnNetwork`. */
 export function whyNoVirtualIps(): string | false {
-  if (!canMakeMachines()) return 'needs network namespaces'
-  return !builtinModules.includes('node:ffi') && 'virtual IPs need Node 26.1 or newer, for node:ffi'
+  return !canMakeMachines() && 'needs network namespaces'
 }
 
 export interface RigInit {

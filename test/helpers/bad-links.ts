@@ -45,7 +45,7 @@ export function dropPings(machine: number): Promise<Repair> {
   return drop(machine, 'ip protocol icmp')
 }
 
-/** In each direction. Needs `/dev/net/tun` and node:ffi. */
+/** In each direction. Needs `/dev/net/tun`. */
 export async function delayPackets(machine: number, delayMs: number): Promise<Repair> {
   const [cable, near, far, joint] = ['cable', 'near', 'far', 'joint'].map((name) => name + machine)
   const program = join(import.meta.dirname, 'slow-cable.ts')

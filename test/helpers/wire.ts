@@ -1,4 +1,4 @@
-/** Reads what passes the cables of `Machines`, in the network of this program (Linux, Node with FFI). */
+/** Reads what passes the cables of `Machines`, in the network of this program (Linux). */
 import { execFileSync } from 'node:child_process'
 import { read } from 'node:fs'
 
@@ -10,30 +10,22 @@ const FRAME_BYTES_MAX = 262_144
 /** Where the addresses are in a frame with IPv4. */
 const ADDRESSES = { from: 26, to: 30 }
 
-interface Ffi {
-  readonly DynamicLibrary: new (
-    path: null,
-  ) => {
-    getFunction(name: string, types: { arguments: string[]; return: string }): unknown
-  }
-}
-
 export class Wire {
   /** Everything that has passed, as latin1. */
   text = ''
 
   /** `without`: traffic with this address does not count. */
   constructor(cable: string, without: string) {
-    const ffi = process.getBuiltinModule('node:ffi') as unknown as Ffi
+    const ffi = process.getBuiltinModule('node:ffi')
     const library = new ffi.DynamicLibrary(null)
     const open = library.getFunction('socket', {
       arguments: ['int32', 'int32', 'int32'],
       return: 'int32',
-    }) as (family: number, type: number, protocol: number) => number
+    })
     const bind = library.getFunction('bind', {
       arguments: ['int32', 'buffer', 'int32'],
       return: 'int32',
-    }) as (file: number, address: Buffer, bytes: number) => number
+    })
     const file = open(AF_PACKET, SOCK_RAW, ALL.readUInt16LE())
     // struct sockaddr_ll
     const address = Buffer.alloc(20)

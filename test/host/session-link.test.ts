@@ -13,7 +13,8 @@ t.test('keeps a front that reads steadily, and disconnects one that stops', asyn
   const nothing = (): undefined => undefined
   const handlers = { frame: nothing, closed: nothing, bytes: nothing }
   const link = new SessionLink(socket, handlers)
-  for (let n = 1; n <= 60; n++) link.send({ type: 'message', sid: 's', n, data: Buffer.alloc(1_000_000) })
+  for (let n = 1; n <= 60; n++)
+    link.send({ type: 'message', sid: 's', n, data: Buffer.alloc(1_000_000) })
   await until('it is written', () => socket.writableLength > 0)
   let nowMs = 0
   const look = (): void => {

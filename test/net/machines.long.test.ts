@@ -2,15 +2,13 @@ import { execFile } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
 import t from 'tap'
-import { loadNative } from '../../src/net/ring/native.ts'
 import { mayMakeMachines } from '../helpers/machines.ts'
 
 const FIXTURE = fileURLToPath(new URL('./fixtures/encrypted.ts', import.meta.url))
-const canRead = loadNative() !== undefined && mayMakeMachines()
 
 t.test(
   'nothing that members on different machines tell each other can be read between them',
-  { skip: canRead ? false : 'needs network namespaces, and node:ffi to read the wire' },
+  { skip: !mayMakeMachines() && 'needs network namespaces' },
   async (t) => {
     const { NODE_OPTIONS: _options, ...env } = process.env
     for (const folders of [[], [t.testdir()]]) {

@@ -140,7 +140,7 @@ export function filledIn(text: string, found: Readonly<Record<string, string>>):
 /** Whether one of the patterns of `run_worker_first` matches the path. */
 export function isOneOf(patterns: readonly string[], pathname: string): boolean {
   return patterns.some((each) => {
-    const parts = each.split('*').map((part) => part.replace(/[\\^$.+?()[\]{}|]/g, '\\$&'))
+    const parts = each.split('*').map((part) => RegExp.escape(part))
     return new RegExp(`^${parts.join('.*')}$`).test(pathname)
   })
 }

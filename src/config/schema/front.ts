@@ -14,7 +14,7 @@ export const frontSchema = z
       .enum(['node', 'io_uring', 'auto'])
       .default('auto')
       .describe(
-        "How the front reads and writes connections: with Node's sockets, or with io_uring, which uses less CPU for small requests and needs Linux 6.0 and Node 26.1. HTTP/2 always uses Node's sockets. Where io_uring is not available, the front uses Node's sockets, and `aries status` says so.",
+        "How the front reads and writes connections: with Node's sockets, or with io_uring, which uses less CPU for small requests and needs Linux 6.0. HTTP/2 always uses Node's sockets. Where io_uring is not available, the front uses Node's sockets, and `aries status` says so.",
       ),
     headBytesMax: quantity('B', 1_024, 1_048_576)
       .default(32_768)

@@ -143,7 +143,7 @@ function spellings(segment: string): string {
     const character = canonicalPath(text)
     if (character.length > 1 || character === ';') return anyCase(character)
     const encoded = `%${character.charCodeAt(0).toString(16).padStart(2, '0')}`
-    return `(?:${escapeRegExp(character)}|${anyCase(encoded)})`
+    return `(?:${RegExp.escape(character)}|${anyCase(encoded)})`
   })
 }
 
@@ -182,8 +182,4 @@ export function unknownNames(template: string, pattern: string): string[] {
   )
   if (hasRest(pattern)) known.add('*')
   return (template.match(PLACES) ?? []).filter((name) => !known.has(name) && !name.startsWith('$'))
-}
-
-function escapeRegExp(text: string): string {
-  return text.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&')
 }

@@ -75,10 +75,10 @@ export class RouteIndex<E extends IndexedRoute> {
   #stepOf(host: string | undefined): Step<E> {
     if (host === undefined) return this.#anyHost
     const name = host.toLowerCase().replace(/\.$/, '')
-    if (!name.startsWith('*.')) return getOrMake(this.#hosts, name)
+    if (!name.startsWith('*.')) return this.#hosts.getOrInsertComputed(name, () => new Step())
     const domain = name.slice(1)
     this.#dotsMax = Math.max(this.#dotsMax, domain.split('.').length - 1)
-    return getOrMake(this.#domains, domain)
+    return this.#domains.getOrInsertComputed(domain, () => new Step())
   }
 }
 
@@ -110,15 +110,7 @@ function stepBelow<E>(step: Step<E>, segment: string | undefined): Step<E> {
     return step.named
   }
   step.literals ??= new Map()
-  return getOrMake(step.literals, segment)
-}
-
-function getOrMake<E>(steps: Map<string, Step<E>>, name: string): Step<E> {
-  const known = steps.get(name)
-  if (known !== undefined) return known
-  const created = new Step<E>()
-  steps.set(name, created)
-  return created
+  return step.literals.getOrInsertComputed(segment, () => new Step())
 }
 
 /** The requested host in lower case, without its port and trailing dot. */

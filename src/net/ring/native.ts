@@ -1,17 +1,8 @@
-/** Calls to the system's C library by `node:ffi`, which Node has from 26.1 on. */
+/** Calls to the system's C library by `node:ffi`. */
+import type { ArgumentType } from 'node:ffi'
 import { withoutWarnings } from '../../base/experimental.ts'
 
-/** The parts of `node:ffi` that are used here. Pointers are bigints. */
-interface Ffi {
-  readonly DynamicLibrary: new (
-    path: string | null,
-  ) => {
-    getFunction(name: string, signature: { arguments: string[]; return: string }): unknown
-  }
-  getRawPointer(buffer: Buffer): bigint
-  getInt32(pointer: bigint, offset: number): number
-  toArrayBuffer(pointer: bigint, length: number, copy: boolean): ArrayBuffer
-}
+type Ffi = typeof import('node:ffi')
 
 /** Number of the system call `io_uring_enter`. */
 export const SYS_ENTER = 426
@@ -95,24 +86,29 @@ const INTERFACE_NAME_BYTES = 16
 
 let native: Native | undefined
 
-/** Throws if this process may not use FFI; returns undefined if Node has no FFI. */
-export function loadNative(): Native | undefined {
+/** Throws if this process may not use FFI. */
+export function loadNative(): Native {
   native ??= bind()
   return native
 }
 
-export function loadFfi(): Ffi | undefined {
-  return withoutWarnings(() => process.getBuiltinModule('node:ffi') as unknown as Ffi | undefined)
+export function loadFfi(): Ffi {
+  const ffi = withoutWarnings(() => process.getBuiltinModule('node:ffi'))
+  if (ffi === undefined) throw new Error('Node runs with --no-experimental-ffi')
+  return ffi
 }
 
-function bind(): Native | undefined {
+function bind(): Native {
   const ffi = loadFfi()
-  if (ffi === undefined) return undefined
   const int = 'int32'
   const long = 'int64'
   const library = new ffi.DynamicLibrary(null)
-  const find = <T>(name: string, args: string[], result = int, from = library): T =>
-    from.getFunction(name, { arguments: args, return: result }) as T
+  const find = <T>(
+    name: string,
+    args: ArgumentType[],
+    result: ArgumentType = int,
+    from = library,
+  ): T => from.getFunction(name, { arguments: args, return: result }) as T
   // A seventh argument would go to the stack, and such calls cost several times as much.
   const enter = find<Native['enter']>('syscall', [int, int, int, int, int, long])
   // A library object has one signature for each name.
@@ -229,8 +225,10 @@ function cacheCheck(ffi: Ffi, library: InstanceType<Ffi['DynamicLibrary']>): Nat
   type Read = (file: number, parts: bigint, count: number, at: bigint, flags: number) => number
   let read: Read
   try {
-    const signature = { arguments: ['int32', 'int64', 'int32', 'int64', 'int32'], return: 'int32' }
-    read = library.getFunction('preadv2', signature) as Read
+    read = library.getFunction('preadv2', {
+      arguments: ['int32', 'int64', 'int32', 'int64', 'int32'],
+      return: 'int32',
+    })
   } catch {
     return () => false
   }

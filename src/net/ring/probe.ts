@@ -18,13 +18,12 @@ const REASONS: Readonly<Record<number, string>> = {
 /** Why this process cannot use io_uring for its connections. Undefined: it can. Takes about a millisecond. */
 export function whyNoRing(): string | undefined {
   if (process.platform !== 'linux') return 'only Linux has io_uring'
-  let native: Native | undefined
+  let native: Native
   try {
     native = loadNative()
   } catch (thrown) {
     return `node:ffi cannot be used: ${(thrown as Error).message}`
   }
-  if (native === undefined) return `Node ${process.version} has no node:ffi; 26.1 or newer has it`
   const params = Buffer.alloc(120)
   params.writeUInt32LE(8, 4)
   params.writeUInt32LE(SETUP_FLAGS, 8)

@@ -177,7 +177,7 @@ export class Ring {
   /** Throws if io_uring is not available: see `whyNoRing`. */
   constructor(resources = new RingResources(), init: Partial<RingInit> = {}) {
     const { entries, completions, receiveBuffers, sendBytes } = { ...DEFAULTS, ...init }
-    const native = loadNative()!
+    const native = loadNative()
     this.native = native
     this.resources = resources
     this.#entries = entries

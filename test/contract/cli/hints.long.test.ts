@@ -97,9 +97,9 @@ t.test('tells users of an old Node what works where Aries is', async (t) => {
     cpSync(`${ROOT}src/cli/bin.js`, bin)
     // The test's folder is inside the repository, which has a Node for the launcher.
     writeFileSync(bin, text.replace("'node/package.json'", "'no-node/package.json'"))
-    return spawnSync(process.execPath, [asVersion('20.1.0'), bin], { encoding: 'utf8' }).stderr
+    return spawnSync(process.execPath, [asVersion('26.0.0'), bin], { encoding: 'utf8' }).stderr
   }
-  t.match(hintIn('node_modules/aries'), /this is 20\.1\.0.*`npm install node@24` in your project/s)
+  t.match(hintIn('node_modules/aries'), /this is 26\.0\.0.*`npm install node@26` in your project/s)
   t.match(hintIn('clone'), `\`npm ci\` in ${join(folder, 'clone')},`)
 })
 
@@ -120,9 +120,7 @@ t.test('check and a front warn of a Node with holes in TLS and HTTP/2', async (t
   const cases = [
     ['tls', '26.9.0', true],
     ['tls', '26.13.1', false],
-    ['tls', '24.22.2', true],
-    ['tls', '24.24.0', false],
-    ['h2c', '25.9.0', true],
+    ['h2c', '26.1.0', true],
     ['plain', '26.9.0', false],
   ] as const
   for (const [name, version, warns] of cases) {

@@ -8,7 +8,6 @@ import {
   writeFileSync,
   writeSync,
 } from 'node:fs'
-import { builtinModules } from 'node:module'
 import { createServer, Socket } from 'node:net'
 import { join } from 'node:path'
 import t, { type Test } from 'tap'
@@ -85,7 +84,7 @@ t.test(
       for (let i = 0; i < 200; i++) await front.ask(`/${'a'.repeat(7_000)}`)
       return (await front.metrics())(Object.keys(DROPPED)[0]!)! > 0
     })
-    t.equal(isBlocking(front, 2), builtinModules.includes('node:ffi'))
+    t.equal(isBlocking(front, 2), true)
     t.equal(await front.stop(), 0)
   },
 )

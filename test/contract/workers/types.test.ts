@@ -60,11 +60,6 @@ class Shop extends Worker<{ count: number }> {
     return Response.json({ id, ids, rows: this.sql\`SELECT * FROM orders\` })
   }
 }
-class Own extends Worker {
-  // What classes without a database may call their members.
-  static override readonly schema = { type: 'object' }
-  fetch(): Response { return new Response() }
-}
 class Rows extends Worker {
   fetch(): Response { return new Response() }
   async *rows(from: number): AsyncGenerator<{ n: number }> { yield { n: from } }

@@ -15,11 +15,11 @@ const FILE = 0x1234567
 const SENDING = C.MSG_NOSIGNAL | C.MSG_DONTWAIT
 
 const memoryAt = (pointer: bigint, bytes: bigint | number): Buffer =>
-  Buffer.from(loadNative()!.view(pointer, Number(bytes)))
+  Buffer.from(loadNative().view(pointer, Number(bytes)))
 
 /** A ring with one user, and all that it has told the kernel at its start. */
 function open(t: Test, init: Partial<RingInit> = {}) {
-  const native = loadNative()!
+  const native = loadNative()
   const calls = {
     setup: t.capture(native, 'setup', native.setup),
     register: t.capture(native, 'register', native.register),
@@ -221,7 +221,7 @@ function inet6(address: string, zone: number): Buffer {
 }
 
 t.test('only a link-local address has its interface', NEEDS_RING, (t) => {
-  const native = loadNative()!
+  const native = loadNative()
   const addressOf = (hex: string, zone: number) => parseSockaddr(inet6(hex, zone), native).address
   const rest = `${'0'.repeat(27)}1`
   // The system always has the loopback interface, with number 1.

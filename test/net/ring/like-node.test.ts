@@ -94,12 +94,11 @@ same('nothing can be written after the end', async (pair) => {
 
 /** SO_KEEPALIVE, TCP_KEEPIDLE, TCP_KEEPINTVL, TCP_KEEPCNT and TCP_NODELAY, as the system has them. */
 function optionsOf(connection: Connection): number[] {
-  type Get = (...args: [number, number, number, Buffer, Buffer]) => number
-  const { DynamicLibrary } = process.getBuiltinModule('node:ffi') as {
-    DynamicLibrary: new (path: null) => { getFunction(name: string, signature: object): Get }
-  }
-  const signature = { arguments: ['int32', 'int32', 'int32', 'buffer', 'buffer'], return: 'int32' }
-  const get = new DynamicLibrary(null).getFunction('getsockopt', signature)
+  const { DynamicLibrary } = process.getBuiltinModule('node:ffi')
+  const get = new DynamicLibrary(null).getFunction('getsockopt', {
+    arguments: ['int32', 'int32', 'int32', 'buffer', 'buffer'],
+    return: 'int32',
+  })
   const file = 'fd' in connection ? (connection.fd as number) : fdOf(connection as Socket)
   return [9, 4, 5, 6, 1].map((option, i) => {
     const value = Buffer.alloc(4)

@@ -36,7 +36,7 @@ export type Libc = ReturnType<typeof bind>
 
 let bound: Libc | undefined
 
-/** Throws if this is not Linux, or Node has no FFI. */
+/** Throws if this is not Linux, or the process may not use FFI. */
 export function libc(): Libc {
   bound ??= bind()
   return bound
@@ -46,14 +46,8 @@ function bind() {
   if (process.platform !== 'linux')
     throw new Error('virtual IPs on an interface, and moving connections, need Linux')
   const ffi = loadFfi()
-  if (ffi === undefined)
-    throw new Error(
-      `virtual IPs on an interface, and moving connections, need Node 26.1 or newer, not ${process.version}`,
-    )
   const library = new ffi.DynamicLibrary(null)
-  const errnoAt = (
-    library.getFunction('__errno_location', { arguments: [], return: 'pointer' }) as () => bigint
-  )()
+  const errnoAt = library.getFunction('__errno_location', { arguments: [], return: 'pointer' })()
   /** `types`: `i` for an int, `p` for a pointer or size. Calls with numbers cost a fraction of those with buffers. */
   const find = (name: string, types: string, allowed = 0) => {
     const signature = Array.from(types, (type) => (type === 'i' ? 'int32' : 'int64'))
