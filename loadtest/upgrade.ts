@@ -1,15 +1,17 @@
 /**
  * `npm run bench -- upgrade --beside FOLDER`: upgrades a cluster under load from the release in FOLDER (a checkout after
  * `npm ci`) to this one, back, and here again, as operators do it: the installed files or the link to them change, then
- * `aries restart` runs. No request may fail and no write may be lost. A WebSocket may only close when its front is
- * replaced, with 1012. Then it uses what the earlier release does not know. If this user may make a network, the members
- * are not on loopback, so that they encrypt their connections when all of them can. With `--pushed`, they run a release
- * that the earlier `aries` has pushed, and are rolled back to another such release at the end.
+ * `aries restart` runs. No request may fail, and no write or uploaded file may be lost. A WebSocket may only close when
+ * its front is replaced, with 1012. If this user may make a network, the members are not on loopback, so that they
+ * encrypt their connections. With `--pushed`, they run a release that the earlier `aries` has pushed, follow the upgrade
+ * steps of the changelog, and are rolled back to other such releases at the end.
  */
+import assert from 'node:assert/strict'
 import { execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import {
   cpSync,
+  existsSync,
   mkdirSync,
   mkdtempSync,
   readFileSync,
@@ -52,6 +54,7 @@ const FRONT_REPLACED = 1012
 const COMMAND_TIMEOUT_MS = 120_000
 const NAME_FILE = 'public/name.txt'
 const KEY = 'the key of an upgraded cluster'
+const LINKED = { push: { linkedFolders: ['uploads'] } }
 
 const COUNTER = `import { Worker } from 'aries'
 
@@ -67,24 +70,12 @@ export default class Counter extends Worker<{ value: number }> {
   }
 }
 `
-const GREETING = `export default () => new Response('hello')
-`
-/** Uses what only this release knows. */
-const ROOM = `import { Worker } from 'aries'
+/** Needs a file that was there before the upgrade, and adds one. */
+const UPLOAD = `import { copyFile } from 'node:fs/promises'
 
-export default class Room extends Worker<{ rang: string }> {
-  static readonly sessions = 'durable'
-  fetch(request: Request): Response {
-    if (request.method === 'POST') this.setAlarm('tea', Date.now() + 100)
-    if (request.method === 'DELETE') this.delete()
-    return Response.json({ rang: this.state.get('rang') ?? null })
-  }
-  webSocketMessage(ws: { send(data: string | Uint8Array): void }, data: string | Uint8Array): void {
-    ws.send(data)
-  }
-  alarm(_at: number, name: string): void {
-    this.state.set('rang', name)
-  }
+export default async (request: Request): Promise<Response> => {
+  await copyFile('./uploads/first', './uploads/' + new URL(request.url).searchParams.get('name'))
+  return new Response('stored')
 }
 `
 
@@ -103,9 +94,9 @@ class Project {
   readonly #root = mkdtempSync(join(tmpdir(), 'aries-upgrade-'))
   readonly #folder = join(this.#root, 'project')
   readonly #link = join(this.#root, 'node_modules', 'aries')
-  readonly #routes: object[] = [
+  readonly #routes = [
     { path: '/counter/:key', worker: './counter.ts' },
-    { path: '/greeting', task: './greeting.ts' },
+    { path: '/upload', task: './upload.ts' },
     { path: '/public/*', files: './public' },
   ]
   readonly #env = { ...process.env, ARIES_CLUSTER_KEY: KEY }
@@ -121,8 +112,9 @@ class Project {
     writeFiles(this.#folder, {
       'package.json': '{ "type": "module" }',
       'counter.ts': COUNTER,
-      'greeting.ts': GREETING,
-      'room.ts': ROOM,
+      'upload.ts': UPLOAD,
+      'uploads/first': 'first',
+      '.ariesignore': 'uploads',
       [NAME_FILE]: 'first',
     })
     const members = ['f1', ...NODES].map((id, i) => {
@@ -132,17 +124,24 @@ class Project {
     })
     const map = { cluster: 'upgrade', epoch: 1, nodes: members.slice(1), fronts: [members[0]] }
     writeFileSync(join(this.#folder, 'cluster.yaml'), JSON.stringify(map))
-    this.#configure()
+    const { edition, pushed } = options
+    this.configure({ edition, ...(pushed && edition === 2 && LINKED) })
   }
 
   get address(): string {
     return `127.0.0.1:${this.#ports[0]}`
   }
 
-  async addRoom(): Promise<void> {
-    this.#routes.push({ path: '/room/:key', worker: './room.ts' })
-    this.#configure()
-    if (this.#options.pushed) await this.push('with a room')
+  /** Step 1 of the upgrade to 0.10.0, up to its push. */
+  linkUploads(): void {
+    for (const id of NODES)
+      symlinkSync(join(this.#root, id, 'etc/uploads'), join(this.#root, id, 'var/uploads'))
+    this.configure({ edition: 2, ...LINKED })
+  }
+
+  hasUpload(name: string): boolean {
+    const folders = this.#options.pushed ? NODES.map((id) => `${id}/var`) : ['project']
+    return folders.some((folder) => existsSync(join(this.#root, folder, 'uploads', name)))
   }
 
   /** Pushes a release that serves this name. */
@@ -154,6 +153,11 @@ class Project {
   async expectName(name: string): Promise<void> {
     const served = await (await fetch(`http://${this.address}/${NAME_FILE}`)).text()
     if (served !== name) throw new Error(`the cluster serves "${served}" in place of "${name}"`)
+  }
+
+  async expectVersion(version: string): Promise<void> {
+    const running = (await this.members()).map((member) => member.version)
+    if (running.some((each) => each !== version)) throw new Error(`members run ${running}`)
   }
 
   install(release: string): void {
@@ -216,12 +220,15 @@ class Project {
       'aries.yaml': JSON.stringify({ key: KEY, releases: { folder: '../var' } }),
       'cluster.yaml': readFileSync(join(this.#folder, 'cluster.yaml')),
     })
+    // Without the edition, the tasks of 0.9.0 work in the directory of the member.
+    const uploads = this.#options.edition === 2 ? '../var/uploads' : 'uploads'
+    writeFiles(join(folder, uploads), { first: 'first' })
     return folder
   }
 
-  #configure(): void {
+  configure(settings: object): void {
     const config = {
-      edition: this.#options.edition,
+      ...settings,
       map: './cluster.yaml',
       key: this.#options.pushed ? undefined : KEY,
       store: this.#store,
@@ -233,9 +240,10 @@ class Project {
   }
 }
 
-/** Counts in all workers, talks over one WebSocket with each, and asks for the task and the file. */
+/** Counts in all workers, talks over one WebSocket with each, uploads to the task, and asks for the file. */
 class Traffic {
   readonly faults: string[] = []
+  readonly uploads: string[] = []
   readonly #client: Client
   readonly #counts = Array.from({ length: KEYS }, () => 0)
   readonly #sockets = new Set<WebSocket>()
@@ -303,39 +311,34 @@ class Traffic {
       const { status, body } = await this.#client.send('POST', `/counter/k${key}`)
       if (status === 200) this.#counts[key]!++
       else this.faults.push(`${status} ${body}`)
-      for (const path of key === 0 ? ['/greeting', `/${NAME_FILE}`] : []) {
-        const other = await this.#client.send('GET', path)
-        if (other.status !== 200) this.faults.push(`${path}: ${other.status} ${other.body}`)
-      }
+      if (key !== 0) return
+      const upload = await this.#client.send('POST', `/upload?name=${n}`)
+      if (upload.status === 200) this.uploads.push(`${n}`)
+      else this.faults.push(`/upload: ${upload.status} ${upload.body}`)
+      const file = await this.#client.send('GET', `/${NAME_FILE}`)
+      if (file.status !== 200) this.faults.push(`/${NAME_FILE}: ${file.status} ${file.body}`)
     } catch (error) {
       this.faults.push(String(error))
     }
   }
 }
 
-/** A durable session, a named alarm and a deletion. */
-async function useNewFeatures(project: Project): Promise<void> {
-  await project.addRoom()
-  const url = `http://${project.address}/room/a`
-  await until('the new route is there', async () => (await fetch(url)).ok)
-  const socket = new WebSocket(url.replace('http', 'ws'))
-  await once(socket, 'open')
-  const heard = once(socket, 'message')
-  socket.send('hello')
-  await heard
-  await fetch(url, { method: 'POST' })
-  const rang = async (): Promise<unknown> =>
-    ((await (await fetch(url)).json()) as { rang: unknown }).rang
-  await until('the named alarm rings', async () => (await rang()) === 'tea')
-  await fetch(url, { method: 'DELETE' })
-  await until('the worker is deleted', async () => (await rang()) === null)
-  socket.close()
+/** An operator who has missed the first step is stopped, and takes it with the earlier release. */
+async function changeWorkingDirectory(project: Project, { beside, to }: Options): Promise<void> {
+  project.install(to)
+  await assert.rejects(project.restart(), /push\.linkedFolders/)
+  await project.expectVersion(versionOf(beside))
+  project.install(beside)
+  project.linkUploads()
+}
+
+function versionOf(folder: string): string {
+  const manifest = readFileSync(join(folder, 'package.json'), 'utf8')
+  return (JSON.parse(manifest) as { version: string }).version
 }
 
 async function main(options: Options): Promise<void> {
   const { beside, to, store } = options
-  const versionOf = (folder: string): string =>
-    (JSON.parse(readFileSync(join(folder, 'package.json'), 'utf8')) as { version: string }).version
   const database = store === 'postgres' ? await startPostgres() : undefined
   const project = new Project(database?.url, await freePorts(10), options)
   project.install(beside)
@@ -344,7 +347,7 @@ async function main(options: Options): Promise<void> {
   try {
     if (options.pushed) {
       await until('the machines wait for a push', () => project.areAllUp())
-      for (const name of ['first', 'second']) await project.push(name)
+      await project.push('oldest')
     }
     const url = `http://${project.address}/counter/first`
     await until('the cluster serves', async () => {
@@ -352,13 +355,16 @@ async function main(options: Options): Promise<void> {
       return members.length === 3 && members.every(({ ready }) => ready) && (await fetch(url)).ok
     })
     await traffic.start()
+    if (options.pushed) {
+      if (options.edition !== 2) await changeWorkingDirectory(project, options)
+      for (const name of ['first', 'second']) await project.push(name)
+    }
     for (const release of [to, beside, to]) {
       const version = versionOf(release)
       progress(`restarting with ${version}`)
       project.install(release)
       await project.restart()
-      const running = (await project.members()).map((member) => member.version)
-      if (running.some((each) => each !== version)) throw new Error(`members run ${running}`)
+      await project.expectVersion(version)
       const links = (await project.members()).map((member) => member.links ?? 'plain')
       progress(
         `${traffic.sent} requests, ${traffic.faults.length} faults, links: ${links.join(', ')}`,
@@ -371,8 +377,16 @@ async function main(options: Options): Promise<void> {
       await project.expectName('first')
     }
     await traffic.stop()
-    progress('using what is new')
-    await useNewFeatures(project)
+    if (options.pushed) {
+      // Without the edition, this release has no link to the uploads.
+      await project.aries('rollback', '--yes')
+      await project.expectName('oldest')
+      project.configure(LINKED)
+      await project.push('newest')
+      await project.expectName('newest')
+    }
+    const lost = traffic.uploads.filter((name) => !project.hasUpload(name))
+    if (lost.length > 0) traffic.faults.push(`the uploads ${lost.join(', ')} are lost`)
   } finally {
     for (const member of members) member.kill('SIGTERM')
     await Promise.all(members.map(exitOf))

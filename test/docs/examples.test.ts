@@ -9,7 +9,7 @@ import { useCloudflarePlatform } from '../../src/cli/members/platform.ts'
 import { buildProgram } from '../../src/cli/program.ts'
 import { loadConfig } from '../../src/config/load.ts'
 import { writeFiles } from '../helpers/write-files.ts'
-import { blocksOf, ROOT, read } from './pages.ts'
+import { blocksOf, GUIDES_ROOT, read } from './pages.ts'
 
 useCloudflarePlatform()
 
@@ -32,11 +32,12 @@ const OWN_FILES = {
   }),
 }
 
-for (const page of globSync(['README.md', 'docs/guides/*.md'], { cwd: ROOT })) {
+for (const page of globSync(['README.md', 'docs/guides/*.md'], { cwd: GUIDES_ROOT })) {
+  const path = join(GUIDES_ROOT, page)
   t.test(`${page} has valid configurations`, async (t) => {
     const folder = writeFiles(t.testdir({}), { ...PROJECT_FILES, ...OWN_FILES })
     writeFiles(folder, { 'config/cluster.yaml': read('config/cluster.yaml') })
-    for (const { language, code, file = 'aries.yaml' } of blocksOf(page)) {
+    for (const { language, code, file = 'aries.yaml' } of blocksOf(path)) {
       const name = basename(file)
       if (language !== 'yaml') writeFiles(folder, { [file]: code })
       else if (name !== 'aries.yaml') writeFiles(folder, { [`config/${name}`]: code })
@@ -54,7 +55,7 @@ for (const page of globSync(['README.md', 'docs/guides/*.md'], { cwd: ROOT })) {
 
   t.test(`${page} names commands and options that exist`, async (t) => {
     const { commands } = buildProgram()
-    for (const [line, name, rest] of read(page).matchAll(
+    for (const [line, name, rest] of read(path).matchAll(
       /(?<=^|`|\$ |npx )aries ([a-z][\w-]*)([^`#\n]*)/gm,
     )) {
       const known = commands.find((each) => each.name() === name)?.options.map(({ long }) => long)

@@ -1,5 +1,6 @@
 /** The commands of the guides work, and print what the guides show. */
 import t from 'tap'
+import { GUIDES_ROOT } from './pages.ts'
 import { Reader } from './reader.ts'
 
 /** Each guide goes on in the folder that the first one has made. */
@@ -18,6 +19,6 @@ for (const [name, guides] of Object.entries(TOURS)) {
   t.test(name, async (t) => {
     const reader = await Reader.start(t)
     for (const guide of guides)
-      await t.test(guide, (t) => reader.follow(t, `docs/guides/${guide}.md`))
+      await t.test(guide, (t) => reader.follow(t, `${GUIDES_ROOT}/docs/guides/${guide}.md`))
   })
 }

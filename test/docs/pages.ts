@@ -1,11 +1,13 @@
 /** Reads the pages of the manual. */
 import { readFileSync } from 'node:fs'
-import { join } from 'node:path'
+import { join, resolve } from 'node:path'
 
 export const ROOT = join(import.meta.dirname, '../..')
+/** The checkout whose guides are tried. The promises name that of the last release. */
+export const GUIDES_ROOT = process.argv[2] === '--guides-of' ? process.argv[3]! : ROOT
 export const FENCED = /^```(\w*)\n(.*?)^```/gms
 
-export const read = (file: string): string => readFileSync(join(ROOT, file), 'utf8')
+export const read = (file: string): string => readFileSync(resolve(ROOT, file), 'utf8')
 
 export interface Block {
   readonly language: string

@@ -1,14 +1,31 @@
 /** The upgrade steps of the changelog, which are the only excuse for a difference from the last release. */
-import { LAST_RELEASE, ROOT, read } from './releases.ts'
+import { globSync } from 'node:fs'
+import { join } from 'node:path'
+import { type Build, LAST_RELEASE, ROOT, read, write } from './releases.ts'
 
 /** The text under "When you upgrade" in the sections above that of the last release. */
-export function upgradeSteps(): string {
+function upgradeSteps(): string {
   const [newer] = read(ROOT, 'CHANGELOG.md').split(`\n## ${LAST_RELEASE.version} `)
   return newer!.match(/^\*\*When you upgrade\*\*\n(?:(?!\*\*.*\*\*$|## ).*\n)*/gm)?.join('') ?? ''
 }
 
 /** Whether an upgrade step has the word in backticks, alone or as a part such as `push.rollout: serial`. */
 export function isNamedInSteps(word: string): boolean {
-  const pattern = new RegExp(`(?<![\\w-])${word.replace(/\W/g, '\\$&')}(?![\\w-])`)
+  const pattern = new RegExp(`(?<![\\w-])${RegExp.escape(word)}(?![\\w-])`)
   return (upgradeSteps().match(/`[^`]+`/g) ?? []).some((code) => pattern.test(code))
+}
+
+/** Takes out of the release's guides what a sentence with "Remove" quotes: a line, a command with its output, or a text in backticks. */
+export function removeRetiredSteps({ folder }: Build): void {
+  const sentences = upgradeSteps().match(/\bRemove (?:`[^`]*`|[^.`])*/g) ?? []
+  const quoted = (sentences.join().match(/`[^`]+`/g) ?? []).map((code) => code.slice(1, -1))
+  for (const page of globSync(['README.md', 'docs/guides/*.md'], { cwd: folder })) {
+    let text = read(folder, page)
+    for (const code of quoted.map((each) => RegExp.escape(each))) {
+      const line = `^ *${code}(?: +#.*)?\n`
+      const command = `^\\$ ${code}(?: +#.*)?\n(?:(?!\\$ |\`{3}).*\n)*`
+      text = text.replace(new RegExp(`${line}|${command}|\`${code}\``, 'gm'), '')
+    }
+    write(join(folder, page), text)
+  }
 }

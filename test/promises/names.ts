@@ -57,11 +57,9 @@ function commandsIn(page: string): Name[] {
 
 function metricsIn(page: string): Name[] {
   const rows = page.matchAll(/^\| `(\w+)` \| (\w+) \|(.*?)\|/gm)
-  return Array.from(rows).flatMap(([, name, kind, labels]) => {
-    // 0.1.0 calls the series of a histogram counters.
-    const kinds = /_(bucket|sum|count)$/.test(name!) ? [] : [`is a ${kind}`]
-    return withParts(name!, [...kinds, ...all(labels!, /(\w+)/g)])
-  })
+  return Array.from(rows).flatMap(([, name, kind, labels]) =>
+    withParts(name!, [`is a ${kind}`, ...all(labels!, /(\w+)/g)]),
+  )
 }
 
 function fieldsIn(page: string): Name[] {

@@ -44,17 +44,8 @@ export function write(file: string, text: string): void {
   fs.writeFileSync(file, text)
 }
 
-export function isSince(release: Release, version: Listed['version']): boolean {
-  return release.version.localeCompare(version, 'en', { numeric: true }) >= 0
-}
-
-/** The editions that the release knows, with the end of the names of their checks. The first is that without the setting. */
-export function editionsOf(release: Release): { edition: 2 | undefined; suffix: string }[] {
-  const second = isSince(release, '0.8.0')
-    ? [{ edition: 2 as const, suffix: ' with edition 2' }]
-    : []
-  return [{ edition: undefined, suffix: '' }, ...second]
-}
+export const isSince = (version: string, first: string): boolean =>
+  version.localeCompare(first, 'en', { numeric: true }) >= 0
 
 export function missingReleases(): Listed[] {
   const has = (commit: string): boolean =>
@@ -107,3 +98,6 @@ function packageIn(folder: string): Build {
   })
   return { version, folder, modules }
 }
+
+export const copyLastRelease = (work: string) => copyRelease(work, LAST_RELEASE)
+export const hasLastRelease = () => missingReleases().length === 0

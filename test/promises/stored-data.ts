@@ -1,36 +1,49 @@
-/** A cluster of the release writes its store and its backups, and is killed. Today's code opens them. */
+/** A cluster of a release writes its store and its backups, and is killed. Today's code opens them. */
 import { cpSync, existsSync, renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Test } from 'tap'
 import { PATIENT_GOSSIP, TestCluster } from '../helpers/cluster.ts'
-import { freePorts } from '../helpers/ports.ts'
-import { startPostgres } from '../helpers/postgres.ts'
+import { signalTree } from '../helpers/exit.ts'
+import { freePort, freePorts } from '../helpers/ports.ts'
 import { until } from '../helpers/until.ts'
-import { DOMAIN, serialAt, serveAcme } from './acme.ts'
-import { type Build, COMMAND, isSince, type Release, run, write } from './releases.ts'
-
-export const STORES = ['SQLite', 'PostgreSQL'] as const
-
-export interface Variant {
-  readonly store: (typeof STORES)[number]
-  readonly edition: number | undefined
-}
+import { DOMAIN, fingerprintAt, serveAcme } from './acme.ts'
+import { createStore, keepStore, openStore, type Store } from './archives.ts'
+import { type Build, COMMAND, isSince, read, run, write } from './releases.ts'
 
 const KEY = 'the key of a cluster that is upgraded'
 const ONCE = { 'idempotency-key': 'once' }
-/**
- * The long time limits that every release knows. Only the lease stays as short as in production, because the next
- * cluster waits for that of the killed node.
- */
 const LONG_LIMITS = {
   gossip: PATIENT_GOSSIP,
   front: { ownerTimeoutMs: 60_000, connectTimeoutMs: 60_000, shedLagMs: 60_000 },
   calls: { timeoutMs: 60_000 },
 }
 
-type Job = { readonly exitCode: number | null }
+/** What the release has answered, in `answers.json`. */
+interface Answers {
+  /** The texts of GET, by their paths. */
+  readonly pages: Record<string, string>
+  readonly reply: string
+  readonly job: { readonly id: string; readonly exitCode: number | null }
+  /** The workers in `0.checkpoint` and so on. */
+  readonly saved: readonly string[]
+  readonly fingerprint: string | undefined
+}
 
-function writeProject(folder: string, consumers: readonly object[]): void {
+interface Setting {
+  readonly folder: string
+  /** The release that writes or has written, whose features the cluster uses. */
+  readonly version: string
+  readonly store: string
+  readonly directory: string
+  readonly consumers: readonly object[]
+  readonly config?: object
+  readonly env: Record<string, string>
+  readonly isOld?: boolean
+}
+
+/** Returns the folder of the programs, which stay out of the archive. */
+function writeProject({ folder, consumers }: Setting): string {
+  const project = `${folder} project`
   const wrangler = {
     name: 'shop',
     main: 'project.js',
@@ -41,11 +54,72 @@ function writeProject(folder: string, consumers: readonly object[]): void {
     d1_databases: [{ binding: 'DB', database_name: 'main', database_id: 'main' }],
     queues: { producers: [{ binding: 'JOBS', queue: 'jobs' }], consumers },
   }
-  write(join(folder, 'wrangler.json'), JSON.stringify(wrangler))
+  cpSync(new URL('fixtures', import.meta.url), project, { recursive: true })
+  write(join(project, 'package.json'), '{ "type": "module" }')
+  write(join(project, 'jobs/job.js'), 'process.exitCode = 7')
+  write(join(project, 'wrangler.json'), JSON.stringify(wrangler))
   write(
-    join(folder, 'migrations/0001_users.sql'),
+    join(project, 'migrations/0001_users.sql'),
     'CREATE TABLE users(id INTEGER PRIMARY KEY, name);',
   )
+  return project
+}
+
+async function start(t: Test, build: Build, setting: Setting) {
+  const { folder, version, store, directory, config, env } = setting
+  const project = writeProject(setting)
+  const [plain, secure] = (await freePorts(2)) as [number, number]
+  const since2 = isSince(version, '0.2.0')
+  const classes = since2 ? ['keeper', 'ledger'] : ['keeper']
+  const tls = { acme: { domains: [DOMAIN], directory } }
+  const cluster = await TestCluster.start({
+    ...(setting.isOld && { times: 'production' as const }),
+    checkout: build.folder,
+    nodes: 1,
+    key: KEY,
+    store,
+    env: () => ({ ...env, STATE_DIRECTORY: join(folder, 'state') }),
+    config: {
+      listeners: [
+        { http: `127.0.0.1:${plain}` },
+        ...(since2 ? [{ http: `127.0.0.1:${secure}`, tls }] : []),
+      ],
+      routes: classes.map((name) => ({ path: `/${name}/:key`, worker: `${project}/${name}.ts` })),
+      ...LONG_LIMITS,
+      front: { ...LONG_LIMITS.front, shards: 1 },
+      pool: { threads: 1 },
+      jobs: { folders: [join(project, 'jobs')], output: join(folder, 'output') },
+      ...(isSince(version, '0.3.0') && { cloudflare: project, encryption: 'required' }),
+      ...config,
+    },
+  })
+  t.teardown(() => cluster.stop())
+  const ask = async (path: string, method = 'GET', headers = {}): Promise<string> => {
+    let [status, text] = [0, '']
+    // A busy machine can cost a node its lease for a moment. Nothing is applied then.
+    await until(`${method} ${path} is taken`, async () => {
+      const response = await fetch(`http://127.0.0.1:${plain}${path}`, { method, headers })
+      ;[status, text] = [response.status, await response.text()]
+      return status !== 503 || text.includes('ARIES_E_FROZEN')
+    })
+    if (status !== 200)
+      throw new Error(`${method} ${path}: ${text}`, { cause: new Error(cluster.logs()) })
+    return text
+  }
+  const aries = (...args: string[]): Promise<{ stdout: string }> =>
+    run(process.execPath, [join(build.folder, COMMAND), ...args], {
+      cwd: folder,
+      env: { ...process.env, ARIES_ADMIN: cluster.adminAddress, ARIES_CLUSTER_KEY: KEY },
+    })
+  const fingerprint = async (): Promise<string> => {
+    await until('the front has the certificate', async () => Boolean(await fingerprintAt(secure)))
+    return fingerprintAt(secure)
+  }
+  const cutPower = async (): Promise<void> => {
+    for (const id of ['f1', 'n1']) signalTree(cluster.pid(id), 'SIGKILL')
+    await Promise.all(['f1', 'n1'].map((id) => cluster.exited(id)))
+  }
+  return { cluster, ask, aries, fingerprint, cutPower }
 }
 
 async function isReleased(cluster: TestCluster, name: string): Promise<boolean> {
@@ -54,151 +128,113 @@ async function isReleased(cluster: TestCluster, name: string): Promise<boolean> 
   return (page as { workers: { node: string }[] }).workers[0]?.node === ''
 }
 
-export async function checkStoredData(
-  t: Test,
-  release: Release,
-  today: Build,
-  { store: kind, edition }: Variant,
-): Promise<void> {
-  const folder = `${release.folder}-${kind}-${edition ?? 1}`
-  const at = (name: string): string => join(folder, name)
-  const [since2, since3] = [isSince(release, '0.2.0'), isSince(release, '0.3.0')]
-  const since5 = isSince(release, '0.5.0')
-  const since6 = isSince(release, '0.6.0')
-  cpSync(new URL('fixtures', import.meta.url), folder, { recursive: true })
-  write(at('package.json'), '{ "type": "module" }')
-  write(at('jobs/job.js'), 'process.exitCode = 7')
-  const database = kind === 'PostgreSQL' ? await startPostgres() : undefined
-  t.teardown(() => database?.stop())
-  const tls = { acme: { domains: [DOMAIN], directory: await serveAcme(t, folder) } }
-
-  const start = async (build: Build, env = {}) => {
-    const [plain, secure] = (await freePorts(2)) as [number, number]
-    const classes = since2 ? ['keeper', 'ledger'] : ['keeper']
-    const cluster = await TestCluster.start({
-      // The helper's own limits may have settings that a release does not know.
-      ...(build === release && { times: 'production' as const }),
-      checkout: build.folder,
-      nodes: 1,
-      key: KEY,
-      store: database?.url ?? `sqlite:${at('aries.db')}`,
-      env: () => ({ ...env, NODE_EXTRA_CA_CERTS: at('ca.crt'), STATE_DIRECTORY: at('state') }),
-      config: {
-        ...(build === release && edition && { edition }),
-        listeners: [
-          { http: `127.0.0.1:${plain}` },
-          ...(since2 ? [{ http: `127.0.0.1:${secure}`, tls }] : []),
-        ],
-        routes: classes.map((name) => ({ path: `/${name}/:key`, worker: at(`${name}.ts`) })),
-        ...LONG_LIMITS,
-        front: { ...LONG_LIMITS.front, shards: 1 },
-        pool: { threads: 1 },
-        jobs: { folders: [at('jobs')], output: at('output') },
-        ...(since3 && { cloudflare: folder, encryption: 'required' }),
-        ...(since5 && build === release && { host: { sleepAfterMs: 100, sleepersMax: 0 } }),
-      },
-    })
-    t.teardown(() => cluster.stop())
-    const ask = async (path: string, method = 'GET', headers = {}): Promise<string> => {
-      let [status, text] = [0, '']
-      // A busy machine can cost a node its lease for a moment. Nothing is applied then.
-      await until(`${method} ${path} is taken`, async () => {
-        const response = await fetch(`http://127.0.0.1:${plain}${path}`, { method, headers })
-        ;[status, text] = [response.status, await response.text()]
-        return status !== 503 || text.includes('ARIES_E_FROZEN')
-      })
-      if (status !== 200)
-        throw new Error(`${method} ${path}: ${text}`, { cause: new Error(cluster.logs()) })
-      return text
-    }
-    const aries = (...args: string[]): Promise<{ stdout: string }> =>
-      run(process.execPath, [join(build.folder, COMMAND), ...args], {
-        cwd: folder,
-        env: { ...process.env, ARIES_ADMIN: cluster.adminAddress, ARIES_CLUSTER_KEY: KEY },
-      })
-    const serial = async (): Promise<string> => {
-      await until('the front has the certificate', async () =>
-        Boolean(await serialAt(secure, folder)),
-      )
-      return serialAt(secure, folder)
-    }
-    return { cluster, ask, aries, serial }
-  }
-
-  // Without a consumer, the message stays in its queue.
-  if (since3) writeProject(folder, [])
-  const old = await start(release)
+export async function writeData(t: Test, build: Build, folder: string, kind: Store, more = {}): Promise<void> {
+  const { version } = build
+  const [since2, since3, since5, since6] = ['0.2.0', '0.3.0', '0.5.0', '0.6.0'].map((each) => isSince(version, each))
+  const store = await createStore(t, folder, kind)
+  const { directory, caFile } = await serveAcme(t)
+  const { cluster, ask, aries, fingerprint, cutPower } = await start(t, build, {
+    folder,
+    version,
+    store,
+    directory,
+    // Without a consumer, the message stays in its queue.
+    consumers: [],
+    config: { ...more, ...(since5 && { host: { sleepAfterMs: 100, sleepersMax: 0 } }) },
+    env: { NODE_EXTRA_CA_CERTS: caFile },
+    isOld: true,
+  })
   const saved = ['keeper/a', ...(since2 ? ['ledger/a'] : [])]
   const paths = [...saved, 'keeper/small', 'keeper/%C3%BC%20%2F', ...(since3 ? ['project'] : [])]
-  const reply = await old.ask('/keeper/keyed', 'POST', ONCE)
+  const reply = await ask('/keeper/keyed', 'POST', ONCE)
   for (const path of [...paths, ...paths, 'keeper/keyed', 'keeper/due', 'keeper/frozen']) {
-    await old.ask(`/${path}`, 'POST')
+    await ask(`/${path}`, 'POST')
   }
-  await old.ask('/keeper/small', 'DELETE')
-  const written = new Map<string, string>()
-  for (const path of paths) written.set(path, await old.ask(`/${path}`))
-  await old.aries('freeze', 'keeper/frozen')
-  const job = (await old.aries('run', '--detach', '--no-input', 'job.js')).stdout.trim()
-  const jobIn = (cluster: TestCluster) => cluster.get(`/api/jobs/${job}`) as Promise<Job>
-  await until('the job ends', async () => (await jobIn(old.cluster)).exitCode === 7)
-  const ended = await jobIn(old.cluster)
+  await ask('/keeper/small', 'DELETE')
+  const pages: Answers['pages'] = {}
+  for (const path of paths) pages[path] = await ask(`/${path}`)
+  await aries('freeze', 'keeper/frozen')
+  const id = (await aries('run', '--detach', '--no-input', 'job.js')).stdout.trim()
+  const job = () => cluster.get(`/api/jobs/${id}`) as Promise<Answers['job']>
+  await until('the job ends', async () => (await job()).exitCode === 7)
   for (const [i, name] of saved.entries())
-    await old.aries('checkpoint', name, '--output', `${i}.checkpoint`)
-  if (since3) await old.aries('checkpoint', '--all', '--output', 'backup')
-  const serial = since2 && (await old.serial())
+    await aries('checkpoint', name, '--output', `${i}.checkpoint`)
+  if (since3) await aries('checkpoint', '--all', '--output', 'backup')
+  const answers: Answers = { pages, reply, job: await job(), saved, fingerprint: since2 ? await fingerprint() : undefined }
   if (since5) {
-    await old.ask('/keeper/released', 'POST')
+    await ask('/keeper/released', 'POST')
     for (const name of [...saved, 'keeper/keyed', 'keeper/released']) {
-      await until(`${name} is released`, () => isReleased(old.cluster, name))
+      await until(`${name} is released`, () => isReleased(cluster, name))
     }
   }
-  if (since6) {
-    const copy = at(`state/certificates-test/${DOMAIN}`)
-    await until('the front has a local copy of its certificate', () => existsSync(copy))
-  }
-  await Promise.all(['f1', 'n1'].map((id) => old.cluster.kill(id)))
-  if (since6) renameSync(at('state'), at('old-state'))
+  const copy = join(folder, 'state/certificates-test', DOMAIN)
+  if (since6) await until('the front has a local copy of its certificate', () => existsSync(copy))
+  await cutPower()
+  await keepStore(store, folder)
+  write(join(folder, 'answers.json'), JSON.stringify(answers))
+}
 
-  if (since3) writeProject(folder, [{ queue: 'jobs', max_batch_timeout: 0 }])
-  const now = await start(today, { RANG_FILE: at('rang') })
+export async function checkData(
+  t: Test,
+  today: Build,
+  folder: string,
+  version: string,
+): Promise<void> {
+  const at = (name: string): string => join(folder, name)
+  const answers = JSON.parse(read(at('answers.json'))) as Answers
+  const pages = Object.entries(answers.pages)
+  // The certificate has to come from the store first.
+  const hasLocalCopy = isSince(version, '0.6.0')
+  if (hasLocalCopy) renameSync(at('state'), at('old-state'))
+  const { cluster, ask, aries, fingerprint, cutPower } = await start(t, today, {
+    folder,
+    version,
+    store: await openStore(t, folder),
+    // No authority answers there.
+    directory: `https://127.0.0.1:${await freePort()}/directory`,
+    consumers: [{ queue: 'jobs', max_batch_timeout: 0 }],
+    env: { RANG_FILE: at('rang') },
+  })
+  // This comes first, because the node deletes old jobs from time to time.
+  t.has(await cluster.get(`/api/jobs/${answers.job.id}`), answers.job, 'a job is remembered')
   const compare = async (where: string): Promise<void> => {
-    for (const [path, text] of written)
-      t.equal(await now.ask(`/${path}`), text, `${path} is whole ${where}`)
+    for (const [path, text] of pages)
+      t.equal(await ask(`/${path}`), text, `${path} is whole ${where}`)
   }
   await compare('in the store')
   t.equal(
-    await now.ask('/keeper/keyed', 'POST', ONCE),
-    reply,
+    await ask('/keeper/keyed', 'POST', ONCE),
+    answers.reply,
     'a repeated request gets its stored reply',
   )
   await t.resolves(
     until('it rings', () => existsSync(at('rang-due'))),
     'an alarm opens its worker',
   )
-  await t.rejects(now.ask('/keeper/frozen'), /ARIES_E_FROZEN/, 'a frozen worker stays frozen')
-  t.has(await jobIn(now.cluster), ended, 'a job is remembered')
-  if (since2) t.equal(await now.serial(), serial, 'the front serves the stored certificate')
-  for (const [i, name] of saved.entries()) {
-    await now.aries('recover', `${i}.checkpoint`, '--as', `${name}-copy`)
-    t.equal(await now.ask(`/${name}-copy`), written.get(name), `${name} is whole in its checkpoint`)
+  await t.rejects(ask('/keeper/frozen'), /ARIES_E_FROZEN/, 'a frozen worker stays frozen')
+  if (isSince(version, '0.2.0'))
+    t.equal(await fingerprint(), answers.fingerprint, 'the front serves the stored certificate')
+  for (const [i, name] of answers.saved.entries()) {
+    await aries('recover', `${i}.checkpoint`, '--as', `${name}-copy`)
+    t.equal(await ask(`/${name}-copy`), answers.pages[name], `${name} is whole in its checkpoint`)
   }
-  for (const [path, text] of written)
-    t.not(await now.ask(`/${path}`, 'POST'), text, `${path} takes a change`)
-  if (since5) {
+  for (const [path, text] of pages)
+    t.not(await ask(`/${path}`, 'POST'), text, `${path} takes a change`)
+  if (isSince(version, '0.5.0')) {
     const rang = until('it rings', () => existsSync(at('rang-released')))
     await t.resolves(rang, 'an alarm opens a released worker')
   }
-  if (since3) {
-    const heard = until('it arrives', async () => (await now.ask('/heard')) === '"yes"')
+  if (isSince(version, '0.3.0')) {
+    const heard = until('it arrives', async () => (await ask('/heard')) === '"yes"')
     await t.resolves(heard, 'a queue delivers the message that waited')
-    await now.aries('recover', 'backup', '--replace')
+    await aries('recover', 'backup', '--replace')
     await compare('in the backup')
   }
-  if (since6) {
-    await Promise.all(['f1', 'n1'].map((id) => now.cluster.kill(id)))
+  if (hasLocalCopy) {
+    await cutPower()
     rmSync(at('state'), { recursive: true, force: true })
     renameSync(at('old-state'), at('state'))
-    now.cluster.startFront()
-    t.equal(await now.serial(), serial, 'a front without nodes serves the local copy')
+    cluster.startFront()
+    t.equal(await fingerprint(), answers.fingerprint, 'a front without nodes serves the local copy')
   }
 }

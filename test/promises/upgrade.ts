@@ -2,19 +2,25 @@
 import { join } from 'node:path'
 import type { Test } from 'tap'
 import { leash } from '../helpers/leash.ts'
-import { type Build, type Release, ROOT, run } from './releases.ts'
+import { type Build, ROOT, run } from './releases.ts'
+
+/** The options of `loadtest/upgrade.ts`, by the names of the checks. */
+export const UPGRADES: Readonly<Record<string, readonly string[]>> = {
+  'upgrade in place': [],
+  'upgrade in place with edition 2': ['--edition', '2'],
+  'upgrade of pushed releases': ['--pushed'],
+  'upgrade of pushed releases with edition 2': ['--pushed', '--edition', '2'],
+}
 
 export async function checkUpgrade(
   t: Test,
-  release: Release,
+  release: Build,
   today: Build,
-  { edition, isPushed = false }: { edition: number | undefined; isPushed?: boolean },
+  options: readonly string[],
 ): Promise<void> {
-  const args = ['--beside', release.folder, '--to', today.folder, '--in-place', '--patient']
-  if (edition !== undefined) args.push('--edition', `${edition}`)
-  if (isPushed) args.push('--pushed')
+  const args = ['--beside', release.folder, '--to', today.folder, '--in-place', '--patient', ...options]
   // In production, the warm-up delays each handover, and sets flags of V8. It takes long, so only one upgrade has it.
-  const env = { ...process.env, ARIES_WARM_UP: edition === undefined ? undefined : 'off' }
+  const env = { ...process.env, ARIES_WARM_UP: options.length === 0 ? undefined : 'off' }
   const running = run(process.execPath, [join(ROOT, 'loadtest/upgrade.ts'), ...args], { env })
   leash(running.child)
   const { stdout } = await running

@@ -2,7 +2,7 @@
  * The long units that `.ci/run` runs after `npm test`, as beginnings of names or globs. They guard the promises best for
  * their time. A further unit has to earn its place: `npm run test:gate -- --list` shows what each takes.
  */
-import { RELEASES } from '../promises/releases.ts'
+import { LAST_RELEASE } from '../promises/releases.ts'
 
 const contract = (names: string): string => `test/contract/${names}.long.test.ts`
 
@@ -27,10 +27,10 @@ export const GATE: readonly string[] = [
   'test/store/postgres.long.test.ts',
   contract('cluster/postgres'),
   // The last release.
-  ...['names', 'types', 'client', 'upgrade in place with edition 2'].map(
+  ...['names', 'types', 'client', 'examples', 'upgrade in place with edition 2'].map(
     (name) => `promises/${name}`,
   ),
-  ...['data', 'pushed releases'].map((name) => `promises/${RELEASES[0].version} ${name}`),
+  ...['data', 'pushed releases'].map((name) => `promises/${LAST_RELEASE.version} ${name}`),
   // The record, on which every other run relies.
   'test/run/full-run.long.test.ts',
 ]

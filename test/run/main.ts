@@ -59,7 +59,7 @@ skipped a test or did not run. The record is in ${RECORD_FOLDER}.
 Examples:
   npm run test:full -- --time-limit 30m     goes on where the last run has stopped
   npm run test:full -- test/store           runs a folder
-  npm run test:full -- promises/0.8.0       runs the promises of a release
+  npm run test:full -- promises/0.8.0       opens the data of a release
   npm run test:full -- release/package      runs a check of a release`,
   )
   .parse()
@@ -84,7 +84,7 @@ if (options.failures) {
 
 async function allUnits(): Promise<Unit[]> {
   const files = testFiles()
-  // To list the promises takes seconds, because it checks all releases out.
+  // To list the promises takes seconds, because it checks the last release out.
   const needsPromises =
     patterns.length === 0 || patterns.some((each) => !/^(test|release)/.test(each))
   const promises = needsPromises ? await import('../promises/units.ts') : undefined
