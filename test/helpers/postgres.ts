@@ -132,7 +132,10 @@ export async function adminOf(t: Teardown, { url }: Postgres): Promise<pg.Client
 }
 
 /** Runs statements as the superuser, also while the server is set to read-only. Returns the rows of the last one. */
-export async function administer<Row>({ url }: Pick<Postgres, 'url'>, ...statements: string[]): Promise<Row[]> {
+export async function administer<Row>(
+  { url }: Pick<Postgres, 'url'>,
+  ...statements: string[]
+): Promise<Row[]> {
   const admin = new pg.Client({ connectionString: url })
   await admin.connect()
   try {

@@ -27,7 +27,8 @@ export async function serveAcme(t: Test): Promise<{ directory: string; caFile: s
       if (request.url === '/finalize') {
         const { payload } = (await json(request)) as { payload: string }
         const { csr } = JSON.parse(Buffer.from(payload, 'base64url').toString()) as { csr: string }
-        const sign = 'x509 -req -inform der -CA ca.crt -CAkey ca.key -days 36500 -copy_extensions copy'
+        const sign =
+          'x509 -req -inform der -CA ca.crt -CAkey ca.key -days 36500 -copy_extensions copy'
         const input = Buffer.from(csr, 'base64url')
         issued = String(
           execFileSync('openssl', sign.split(' '), { cwd: folder, input, stdio: 'pipe' }),

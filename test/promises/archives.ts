@@ -1,6 +1,6 @@
 /** The archives in `written/`, one for each release, with what that release has stored. Each has a folder for each check. */
 import { execFileSync } from 'node:child_process'
-import { existsSync, mkdirSync, readdirSync, readFileSync, realpathSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, readdirSync, realpathSync, writeFileSync } from 'node:fs'
 import { basename, join } from 'node:path'
 import { constants, zstdCompressSync, zstdDecompressSync } from 'node:zlib'
 import type { Test } from 'tap'
@@ -11,7 +11,8 @@ export const STORES = ['SQLite', 'PostgreSQL'] as const
 export type Store = (typeof STORES)[number]
 
 const FOLDER = join(import.meta.dirname, 'written')
-const ENDING = '.tar.zst'
+/** A tar file, compressed by Zstandard, as one line of text. */
+const ENDING = '.base64'
 const DUMP = 'store.sql'
 
 export const archiveOf = (version: string): string => join(FOLDER, version + ENDING)
@@ -25,13 +26,15 @@ export function pack(version: string, folder: string): void {
     maxBuffer: Number.POSITIVE_INFINITY,
   })
   const params = { [constants.ZSTD_c_compressionLevel]: 22 }
-  writeFileSync(archiveOf(version), zstdCompressSync(tar, { params }), { flag: 'wx' })
+  writeFileSync(archiveOf(version), `${zstdCompressSync(tar, { params }).toString('base64')}\n`, {
+    flag: 'wx',
+  })
 }
 
 /** Returns the names of the checks, which are its folders. */
 export function unpack(version: string, folder: string): string[] {
   mkdirSync(folder)
-  const input = zstdDecompressSync(readFileSync(archiveOf(version)))
+  const input = zstdDecompressSync(Buffer.from(read(archiveOf(version)), 'base64'))
   execFileSync('tar', ['--no-same-owner', '-xf', '-'], { cwd: folder, input })
   return readdirSync(folder)
 }

@@ -1,6 +1,6 @@
-/** Builds today's code and the releases. A build takes seconds, so it waits until a check asks for it. */
+/** Builds today's code and the last release. A build takes seconds, so it waits until a check asks for it. */
 import { join } from 'node:path'
-import { type Build, COMMAND, read, run, write } from './releases.ts'
+import { type Build, read, run, write } from './releases.ts'
 
 const builds = new Map<Build, Promise<void>>()
 
@@ -10,10 +10,8 @@ export function built(build: Build): Promise<void> {
   return builds.get(build)!
 }
 
-async function runBuild({ version, folder, modules }: Build): Promise<void> {
+async function runBuild({ folder, modules }: Build): Promise<void> {
   const { scripts } = JSON.parse(read(folder, 'package.json')) as { scripts: { build: string } }
-  // In 0.1.0, tsc builds the programs, too. Elsewhere the declarations that users can reach are enough.
-  const isFirst = version === '0.1.0'
   const settings = JSON.parse(read(folder, 'tsconfig.build.json')) as { compilerOptions: object }
   const compilerOptions = {
     ...settings.compilerOptions,
@@ -24,10 +22,9 @@ async function runBuild({ version, folder, modules }: Build): Promise<void> {
     // Each further thread infers the same types again.
     singleThreaded: true,
   }
-  const include = isFirst ? ['src'] : modules.map(({ source }) => source)
+  // The declarations that users can reach are enough.
+  const include = modules.map(({ source }) => source)
   const changed = { ...settings, compilerOptions, include }
   write(join(folder, 'tsconfig.build.json'), JSON.stringify(changed))
   await run('sh', ['-c', scripts.build], { cwd: folder })
-  // Its launcher uses the build only below `node_modules`, and the sources start slowly.
-  if (isFirst) write(join(folder, COMMAND), "import '../../dist/src/cli/main.js'")
 }

@@ -21,7 +21,7 @@ export function removeRetiredSteps({ folder }: Build): void {
   const quoted = (sentences.join().match(/`[^`]+`/g) ?? []).map((code) => code.slice(1, -1))
   for (const page of globSync(['README.md', 'docs/guides/*.md'], { cwd: folder })) {
     let text = read(folder, page)
-    for (const code of quoted.map((each) => RegExp.escape(each))) {
+    for (const code of quoted.map(RegExp.escape)) {
       const line = `^ *${code}(?: +#.*)?\n`
       const command = `^\\$ ${code}(?: +#.*)?\n(?:(?!\\$ |\`{3}).*\n)*`
       text = text.replace(new RegExp(`${line}|${command}|\`${code}\``, 'gm'), '')

@@ -57,7 +57,6 @@ fronts: [{ id: f1, host: 127.0.0.1, gossip: '\${F1_GOSSIP}', admin: '\${F1_ADMIN
 nodes: [{ id: n1, host: 127.0.0.1, gossip: '\${N1_GOSSIP}', admin: '\${N1_ADMIN}', data: '\${N1_DATA}', speed: 1 }]
 `
 
-let hasCommand = true
 /** Its worker, its command, its served file and its configuration tell the name. */
 const projectOf = (name: string, settings: object) => ({
   'package.json': '{ "type": "module" }',
@@ -70,9 +69,9 @@ const projectOf = (name: string, settings: object) => ({
       { path: '/notes/:key', worker: '../notes.js' },
       { path: '/public/*', files: '../public' },
       { path: '/name', respond: { body: name } },
-      ...(hasCommand ? [{ path: '/command', backend: 'server' }] : []),
+      { path: '/command', backend: 'server' },
     ],
-    ...(hasCommand && { backends: { server: COMMAND_BACKEND } }),
+    backends: { server: COMMAND_BACKEND },
     gossip: PATIENT_GOSSIP,
     front: { shards: 1, ownerTimeoutMs: 60_000, connectTimeoutMs: 60_000, shedLagMs: 60_000 },
     // The next node waits for the lease of the killed one.
@@ -165,9 +164,7 @@ export async function writePushedReleases(
   build: Build,
   folder: string,
   kind: Store,
-  settings: any = {},
 ): Promise<void> {
-  hasCommand = isSince(build.version, '0.9.0')
   const store = await createStore(t, folder, kind)
   const { cutPower, allRespond, command, aries, writeProject, push, ask } = await start(
     t,
@@ -176,30 +173,28 @@ export async function writePushedReleases(
     { STORE: store },
   )
   await allRespond('/healthz')
-  writeProject('one', settings)
+  writeProject('one')
   const { release: one } = await push()
   await allRespond('/readyz')
   await ask('/notes/a', 'PUT')
-  writeProject('broken', settings, { 'notes.js': "throw new Error('not finished')" })
+  writeProject('broken', {}, { 'notes.js': "throw new Error('not finished')" })
   await t.rejects(push(), /not finished/, 'it refuses a broken release')
-  writeProject('two', settings)
+  writeProject('two')
   const { release: two } = await push()
   await ask('/notes/a', 'PUT')
 
-  if (hasCommand) {
   // The job of a cancelled push goes on, and stays open in the ledger.
-  writeProject('cancelled', { ...settings, push: { ...settings.push, before: 'echo migrating; sleep 600' } })
+  writeProject('cancelled', { push: { before: 'echo migrating; sleep 600' } })
   const cancelled = command('push', '--trial', '0')
   cancelled.child.stderr!.on('data', (text: string) => {
     if (/^ +migrating$/m.test(text)) cancelled.child.kill('SIGINT')
   })
   await t.rejects(cancelled, /may still run/, 'it leaves the job of a cancelled push open')
-  writeProject('two', settings)
-  }
+  writeProject('two')
 
   const history = await aries<Attempt[]>('releases')
   const outcomes = history.map(({ outcome }) => outcome)
-  t.same(outcomes, [...(hasCommand ? ['refused'] : []), 'accepted', 'refused', 'accepted'], 'its history has the pushes')
+  t.same(outcomes, ['refused', 'accepted', 'refused', 'accepted'], 'its history has the pushes')
   await cutPower()
   await keepStore(store, folder)
   const answers: Answers = { one, two, history, atMs: Date.now() }
@@ -217,7 +212,7 @@ export async function checkPushedReleases(
   const files = filesOf(folder, one, two)
   const copies = files.filter((file) => file.includes('/notes.js '))
   t.equal(copies.length, 4, 'both machines have both releases')
-  const { allRespond, aries, writeProject, push, ask } = await start(t, today, folder, {
+  const { allRespond, command, aries, writeProject, push, ask } = await start(t, today, folder, {
     STORE: await openStore(t, folder),
     // Assets are kept for 30 days at most, so the machines start a minute after their power cut.
     NODE_OPTIONS: `--require "${join(import.meta.dirname, 'fixtures/clock.cjs')}"`,
@@ -235,13 +230,12 @@ export async function checkPushedReleases(
   await allRespond('/readyz')
   await serves('two', ['one', 'two'], 'after the upgrade')
   t.match(await ask(`/${scriptOf('one')}`), "'one'", 'it keeps the script of the release before')
-  const status = await aries('status')
-  t.has(status, { mapEpoch: PUSHED_EPOCH }, 'the pushed cluster file counts')
+  t.has(await aries('status'), { mapEpoch: PUSHED_EPOCH }, 'the pushed cluster file counts')
   t.has(await aries('releases'), history, 'the history is whole')
   const again = aries('push', '--dry-run')
   if (folder.endsWith('with retired settings')) {
     await t.rejects(again, /is retired/, 'the same files are refused as a new push')
-    t.match(JSON.stringify(status), 'push.rollout', 'the status names a retired setting')
+    t.match((await command('status')).stdout, 'push.rollout', 'the status names a retired setting')
   } else t.has(await again, { release: two }, 'the same files have the same name')
 
   t.has(

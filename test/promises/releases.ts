@@ -1,29 +1,15 @@
-/** The releases whose promises hold, and today's code, each copied to a temporary folder. */
+/** The last release and today's code, each copied to a temporary folder. */
 import { execFile, execFileSync, spawnSync } from 'node:child_process'
 import fs from 'node:fs'
 import { dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
 
-/** The newest comes first. */
-export const RELEASES = [
-  { version: '0.9.0', commit: '62efb7b7' },
-  { version: '0.8.0', commit: '37b60efe' },
-  { version: '0.7.0', commit: '13f7177d' },
-  { version: '0.6.0', commit: '7bd04193' },
-  { version: '0.5.0', commit: 'f7fa6b91' },
-  { version: '0.4.0', commit: '8ebcda03' },
-  { version: '0.3.0', commit: 'bef5d2bf' },
-  { version: '0.2.0', commit: '39996dae' },
-  { version: '0.1.0', commit: '3319445a' },
-] as const
-export const LAST_RELEASE = RELEASES[0]
+export const LAST_RELEASE = { version: '0.9.0', commit: '62efb7b7' }
 
 export const ROOT = fileURLToPath(new URL('../../', import.meta.url))
 export const COMMAND = 'src/cli/bin.js'
 export const run = promisify(execFile)
-
-type Listed = (typeof RELEASES)[number]
 
 /** Its `dist/` exists only after `built` of `builds.ts`. */
 export interface Build {
@@ -32,8 +18,6 @@ export interface Build {
   /** What users import, such as `aries/client`, with its files below `folder`. */
   readonly modules: readonly { name: string; source: string; built: string; types: string }[]
 }
-
-export type Release = Build & Listed
 
 export const read = (...path: string[]): string => fs.readFileSync(join(...path), 'utf8')
 
@@ -47,10 +31,9 @@ export function write(file: string, text: string): void {
 export const isSince = (version: string, first: string): boolean =>
   version.localeCompare(first, 'en', { numeric: true }) >= 0
 
-export function missingReleases(): Listed[] {
-  const has = (commit: string): boolean =>
-    spawnSync('git', ['cat-file', '-e', `${commit}^{commit}`], { cwd: ROOT }).status === 0
-  return RELEASES.filter(({ commit }) => !has(commit))
+export function hasLastRelease(): boolean {
+  const args = ['cat-file', '-e', `${LAST_RELEASE.commit}^{commit}`]
+  return spawnSync('git', args, { cwd: ROOT }).status === 0
 }
 
 /** Gives the folders in `work` today's packages. Their caches stay in `work`. */
@@ -62,17 +45,13 @@ export function linkPackages(work: string): void {
   }
 }
 
-export async function checkOut(commit: string, folder: string): Promise<void> {
+export async function copyLastRelease(work: string): Promise<Build> {
+  const folder = join(work, LAST_RELEASE.version)
   fs.mkdirSync(folder)
   const script = 'git archive --output "$2.tar" "$1" && tar -xf "$2.tar" -C "$2" && rm "$2.tar"'
-  await run('sh', ['-c', script, 'sh', commit, folder], { cwd: ROOT })
+  await run('sh', ['-c', script, 'sh', LAST_RELEASE.commit, folder], { cwd: ROOT })
   fs.symlinkSync('../node_modules', join(folder, 'node_modules'))
-}
-
-export async function copyRelease(work: string, listed: Listed): Promise<Release> {
-  const folder = join(work, listed.version)
-  await checkOut(listed.commit, folder)
-  return { ...packageIn(folder), ...listed }
+  return packageIn(folder)
 }
 
 /** Copies the working tree, so that a stale `dist/` does not count and none is replaced. */
@@ -83,6 +62,10 @@ export function copyToday(work: string): Build {
     const isFile = fs.statSync(join(ROOT, file), { throwIfNoEntry: false })?.isFile()
     if (isFile) fs.cpSync(join(ROOT, file), join(folder, file))
   }
+  // The version is raised only at a release, but an upgrade has to tell the two apart.
+  const manifest = JSON.parse(read(folder, 'package.json')) as { version: string }
+  if (manifest.version === LAST_RELEASE.version) manifest.version += '-next'
+  write(join(folder, 'package.json'), JSON.stringify(manifest))
   fs.symlinkSync('../node_modules', join(folder, 'node_modules'))
   return packageIn(folder)
 }
@@ -98,6 +81,3 @@ function packageIn(folder: string): Build {
   })
   return { version, folder, modules }
 }
-
-export const copyLastRelease = (work: string) => copyRelease(work, LAST_RELEASE)
-export const hasLastRelease = () => missingReleases().length === 0

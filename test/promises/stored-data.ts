@@ -2,7 +2,7 @@
 import { cpSync, existsSync, renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Test } from 'tap'
-import { PATIENT_GOSSIP, TestCluster } from '../helpers/cluster.ts'
+import { TestCluster } from '../helpers/cluster.ts'
 import { signalTree } from '../helpers/exit.ts'
 import { freePort, freePorts } from '../helpers/ports.ts'
 import { until } from '../helpers/until.ts'
@@ -12,11 +12,6 @@ import { type Build, COMMAND, isSince, read, run, write } from './releases.ts'
 
 const KEY = 'the key of a cluster that is upgraded'
 const ONCE = { 'idempotency-key': 'once' }
-const LONG_LIMITS = {
-  gossip: PATIENT_GOSSIP,
-  front: { ownerTimeoutMs: 60_000, connectTimeoutMs: 60_000, shedLagMs: 60_000 },
-  calls: { timeoutMs: 60_000 },
-}
 
 /** What the release has answered, in `answers.json`. */
 interface Answers {
@@ -26,7 +21,7 @@ interface Answers {
   readonly job: { readonly id: string; readonly exitCode: number | null }
   /** The workers in `0.checkpoint` and so on. */
   readonly saved: readonly string[]
-  readonly fingerprint: string | undefined
+  readonly fingerprint?: string
 }
 
 interface Setting {
@@ -38,7 +33,6 @@ interface Setting {
   readonly consumers: readonly object[]
   readonly config?: object
   readonly env: Record<string, string>
-  readonly isOld?: boolean
 }
 
 /** Returns the folder of the programs, which stay out of the archive. */
@@ -73,7 +67,6 @@ async function start(t: Test, build: Build, setting: Setting) {
   const classes = since2 ? ['keeper', 'ledger'] : ['keeper']
   const tls = { acme: { domains: [DOMAIN], directory } }
   const cluster = await TestCluster.start({
-    ...(setting.isOld && { times: 'production' as const }),
     checkout: build.folder,
     nodes: 1,
     key: KEY,
@@ -85,8 +78,7 @@ async function start(t: Test, build: Build, setting: Setting) {
         ...(since2 ? [{ http: `127.0.0.1:${secure}`, tls }] : []),
       ],
       routes: classes.map((name) => ({ path: `/${name}/:key`, worker: `${project}/${name}.ts` })),
-      ...LONG_LIMITS,
-      front: { ...LONG_LIMITS.front, shards: 1 },
+      front: { shards: 1 },
       pool: { threads: 1 },
       jobs: { folders: [join(project, 'jobs')], output: join(folder, 'output') },
       ...(isSince(version, '0.3.0') && { cloudflare: project, encryption: 'required' }),
@@ -128,9 +120,8 @@ async function isReleased(cluster: TestCluster, name: string): Promise<boolean> 
   return (page as { workers: { node: string }[] }).workers[0]?.node === ''
 }
 
-export async function writeData(t: Test, build: Build, folder: string, kind: Store, more = {}): Promise<void> {
+export async function writeData(t: Test, build: Build, folder: string, kind: Store): Promise<void> {
   const { version } = build
-  const [since2, since3, since5, since6] = ['0.2.0', '0.3.0', '0.5.0', '0.6.0'].map((each) => isSince(version, each))
   const store = await createStore(t, folder, kind)
   const { directory, caFile } = await serveAcme(t)
   const { cluster, ask, aries, fingerprint, cutPower } = await start(t, build, {
@@ -140,12 +131,12 @@ export async function writeData(t: Test, build: Build, folder: string, kind: Sto
     directory,
     // Without a consumer, the message stays in its queue.
     consumers: [],
-    config: { ...more, ...(since5 && { host: { sleepAfterMs: 100, sleepersMax: 0 } }) },
+    // The next cluster waits for the lease of the killed node.
+    config: { host: { sleepAfterMs: 100, sleepersMax: 0, leaseMs: 10_000 } },
     env: { NODE_EXTRA_CA_CERTS: caFile },
-    isOld: true,
   })
-  const saved = ['keeper/a', ...(since2 ? ['ledger/a'] : [])]
-  const paths = [...saved, 'keeper/small', 'keeper/%C3%BC%20%2F', ...(since3 ? ['project'] : [])]
+  const saved = ['keeper/a', 'ledger/a']
+  const paths = [...saved, 'keeper/small', 'keeper/%C3%BC%20%2F', 'project']
   const reply = await ask('/keeper/keyed', 'POST', ONCE)
   for (const path of [...paths, ...paths, 'keeper/keyed', 'keeper/due', 'keeper/frozen']) {
     await ask(`/${path}`, 'POST')
@@ -159,16 +150,20 @@ export async function writeData(t: Test, build: Build, folder: string, kind: Sto
   await until('the job ends', async () => (await job()).exitCode === 7)
   for (const [i, name] of saved.entries())
     await aries('checkpoint', name, '--output', `${i}.checkpoint`)
-  if (since3) await aries('checkpoint', '--all', '--output', 'backup')
-  const answers: Answers = { pages, reply, job: await job(), saved, fingerprint: since2 ? await fingerprint() : undefined }
-  if (since5) {
-    await ask('/keeper/released', 'POST')
-    for (const name of [...saved, 'keeper/keyed', 'keeper/released']) {
-      await until(`${name} is released`, () => isReleased(cluster, name))
-    }
+  await aries('checkpoint', '--all', '--output', 'backup')
+  const answers: Answers = {
+    pages,
+    reply,
+    job: await job(),
+    saved,
+    fingerprint: await fingerprint(),
+  }
+  await ask('/keeper/released', 'POST')
+  for (const name of [...saved, 'keeper/keyed', 'keeper/released']) {
+    await until(`${name} is released`, () => isReleased(cluster, name))
   }
   const copy = join(folder, 'state/certificates-test', DOMAIN)
-  if (since6) await until('the front has a local copy of its certificate', () => existsSync(copy))
+  await until('the front has a local copy of its certificate', () => existsSync(copy))
   await cutPower()
   await keepStore(store, folder)
   write(join(folder, 'answers.json'), JSON.stringify(answers))

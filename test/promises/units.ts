@@ -44,34 +44,40 @@ export async function promiseUnits(): Promise<Unit[]> {
   const builds = [last, today]
 
   const promises: Promised[] = [
-    ...Object.entries(UPGRADES).map(([name, options]): Promised => ({
-      name,
-      builds,
-      reads: ['benchmarks'],
-      run: (t) => checkUpgrade(t, last, today, options),
-    })),
+    ...Object.entries(UPGRADES).map(
+      ([name, options]): Promised => ({
+        name,
+        builds,
+        reads: ['benchmarks'],
+        run: (t) => checkUpgrade(t, last, today, options),
+      }),
+    ),
     { name: 'names', reads: ['manual'], run: (t) => checkNames(t, last, today) },
     { name: 'types', builds, reads: ['manual'], run: (t) => checkTypes(t, last, today) },
     { name: 'client', builds, run: (t) => checkClient(t, last, today) },
     ...archivedVersions().flatMap((version) => promisesOfData(work, version, today)),
   ]
-  const checks = promises.map(({ name, reads = [], builds = [], run }): Unit => ({
-    name: `promises/${name}`,
-    runsAlone: false,
-    timeoutS: TIMEOUT_S,
-    reads: ['promises', ...reads],
-    async run(t) {
-      await Promise.all(builds.map(built))
-      await run(t)
-    },
-  }))
-  const guides = Object.entries(GUIDE_TESTS).flatMap(([name, file]) =>
-    unitsOf([file]).map((unit): Unit => ({
-      ...unit,
+  const checks = promises.map(
+    ({ name, reads = [], builds = [], run }): Unit => ({
       name: `promises/${name}`,
-      args: ['--guides-of', last.folder],
-      reads: [...unit.reads, 'promises', 'manual'],
-    })),
+      runsAlone: false,
+      timeoutS: TIMEOUT_S,
+      reads: ['promises', ...reads],
+      async run(t) {
+        await Promise.all(builds.map(built))
+        await run(t)
+      },
+    }),
+  )
+  const guides = Object.entries(GUIDE_TESTS).flatMap(([name, file]) =>
+    unitsOf([file]).map(
+      (unit): Unit => ({
+        ...unit,
+        name: `promises/${name}`,
+        args: ['--guides-of', last.folder],
+        reads: [...unit.reads, 'promises', 'manual'],
+      }),
+    ),
   )
   return [...checks, ...guides]
 }

@@ -18,7 +18,15 @@ export async function checkUpgrade(
   today: Build,
   options: readonly string[],
 ): Promise<void> {
-  const args = ['--beside', release.folder, '--to', today.folder, '--in-place', '--patient', ...options]
+  const args = [
+    '--beside',
+    release.folder,
+    '--to',
+    today.folder,
+    '--in-place',
+    '--patient',
+    ...options,
+  ]
   // In production, the warm-up delays each handover, and sets flags of V8. It takes long, so only one upgrade has it.
   const env = { ...process.env, ARIES_WARM_UP: options.length === 0 ? undefined : 'off' }
   const running = run(process.execPath, [join(ROOT, 'loadtest/upgrade.ts'), ...args], { env })

@@ -97,7 +97,7 @@ export class Sources {
 }
 
 /** Finds where the names of the files are declared. */
-export class Declarations {
+class Declarations {
   readonly #files: Files
   readonly #found = new Map<ts.Node, ts.Node | undefined>()
   readonly #scopes = new Map<ts.Node, Map<string | undefined, ts.Node>>()
