@@ -42,7 +42,7 @@ interface ServedToChild<Stats, More = unknown> {
   stats(params: { readonly stats: Stats; readonly unloaded: readonly string[] } & More): void
 }
 
-/** `sharing`: the tasks that share a thread. */
+/** `sharing`: the tasks that share a thread, or did before the deploy and are expected to again. */
 export interface ServedToPool
   extends ServedToChild<PoolStats, { readonly sharing: readonly string[] }> {
   /** The keys of workers that the store has. */

@@ -71,3 +71,19 @@ export async function check({
   }
   return failure
 }
+
+/**
+ * Like `check`, for one of several calls. It keeps its thread until the others have theirs, or piscina would give them
+ * the same one. `gate` has the number of calls without a thread, and then a flag that there is none.
+ */
+export async function load(
+  call: Parameters<typeof check>[0] & { readonly gate: Int32Array<SharedArrayBuffer> },
+): Promise<void> {
+  const { gate } = call
+  if (Atomics.sub(gate, 0, 1) === 1) {
+    Atomics.store(gate, 1, 1)
+    Atomics.notify(gate, 1)
+  }
+  await check(call)
+  await Atomics.waitAsync(gate, 1, 0).value
+}

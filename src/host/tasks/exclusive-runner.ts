@@ -36,6 +36,8 @@ const REST_SWEEP_MS = 500
 const IDLE_CHECK_MS = 450
 /** A thread ends after this idle time. */
 const IDLE_TIMEOUT_MS = 30_000
+/** A thread that loads its modules again so often does not end. */
+export const RELOAD_MS = IDLE_TIMEOUT_MS / 3
 /** Maximum time for starting a new thread. */
 const THREAD_START_MS_MAX = 10_000
 /**
@@ -224,9 +226,13 @@ export class ExclusiveRunner {
     return runs
   }
 
+  get #loadMsMax(): number {
+    return this.#limits.taskTimeoutMs + THREAD_START_MS_MAX
+  }
+
   /** Loads modules in a thread. Resolves with the error of one that fails to load, if any. */
   async check(files: readonly string[], threads = this.#piscina): Promise<string | undefined> {
-    const limitMs = this.#limits.taskTimeoutMs + THREAD_START_MS_MAX
+    const limitMs = this.#loadMsMax
     const signal = AbortSignal.timeout(limitMs)
     try {
       const call = { setup: this.#init.setup, files }
@@ -254,9 +260,14 @@ export class ExclusiveRunner {
     return failures
   }
 
-  /** Loads the modules in as many threads as try a new task at a time. */
-  async load(files: readonly string[]): Promise<void> {
-    await Promise.all(Array.from({ length: TRIALS_MAX }, () => this.check(files)))
+  /** Loads the modules in `count` threads, and at least in as many as try a new task at a time. Their idle time begins anew. */
+  async load(files: readonly string[], count = 0): Promise<void> {
+    const length = Math.max(count, TRIALS_MAX)
+    const gate = new Int32Array(new SharedArrayBuffer(8)).fill(length, 0, 1)
+    const call = { setup: this.#init.setup, files, gate }
+    const loadOne = (): Promise<unknown> =>
+      this.#piscina.run(call, { name: 'load', signal: AbortSignal.timeout(this.#loadMsMax) })
+    await Promise.allSettled(Array.from({ length }, loadOne))
   }
 
   /** Ends all threads and the tasks in them. */

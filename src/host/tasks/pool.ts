@@ -16,7 +16,7 @@ import { FailedModules } from '../authors/author-errors.ts'
 import { OBSERVED_MS, TurnCounts } from '../authors/turn-counts.ts'
 import type { PoolSetup, PoolStats } from '../control/child-ipc.ts'
 import type { ServedToPool } from '../control/control-loop.ts'
-import { type ExclusiveRun, ExclusiveRunner } from './exclusive-runner.ts'
+import { type ExclusiveRun, ExclusiveRunner, RELOAD_MS } from './exclusive-runner.ts'
 import { type SharedThreadPort, SharedThreads } from './shared-threads.ts'
 import { TaskProfiles } from './task-profiles.ts'
 import type {
@@ -59,6 +59,8 @@ export class Pool {
   readonly #server = createServer({ pauseOnConnect: true }, (socket) => this.#shared.accept(socket))
   #tasks: readonly DeclaredTask[] = []
   #nextNumber = 0
+  /** All threads have been loaded ahead of requests. */
+  #isLoaded = false
   /** The sum of the event loop utilizations of the shared threads at the last check. */
   #sharedBusy = 0
   #tokens: PoolSetup['tokens']
@@ -115,6 +117,7 @@ export class Pool {
     )
     this.#declare(setup.tasks)
     this.#timers.push(setInterval(() => this.#check(), CHECK_INTERVAL_MS))
+    this.#timers.push(setInterval(() => this.#keepLoaded(), RELOAD_MS))
     deps.controlLoop.serve(this.methods)
   }
 
@@ -178,7 +181,8 @@ export class Pool {
       const limit = setTimeout(this.#setup.limits.taskTimeoutMs, undefined, { ref: false })
       const isAll = threads === 'all'
       const shared = Promise.race([this.#shared.load(isAll ? this.#threads : 1), limit])
-      await Promise.all([shared, isAll && this.#exclusive.load(files)])
+      await Promise.all([shared, isAll && this.#exclusive.load(files, this.#threads)])
+      this.#isLoaded ||= isAll
     }
     const failures = await this.#exclusive.read(classes.map(([, file]) => file))
     for (const [name, file] of classes) {
@@ -186,6 +190,13 @@ export class Pool {
       if (why !== undefined) this.#unloaded.add(file, `class ${name} does not load: ${why}`)
     }
     if (failure !== undefined) throw new AriesError('ARIES_E_TASK_FAILED', failure)
+  }
+
+  /** A task that had a loaded thread before the deploy needs one for its first runs, however late they come. */
+  #keepLoaded(): void {
+    const isNeeded = this.#tasks.some(({ name }) => this.#profiles.isReturning(name))
+    if (isNeeded && this.#isLoaded && this.#exclusive.size === 0)
+      void this.#exclusive.load(this.#tasks.map(({ file }) => file))
   }
 
   async #warmUp(): Promise<void> {
@@ -224,7 +235,10 @@ export class Pool {
       requestsPerSecond: ((this.#last.done - done) * 1_000) / elapsedMs,
     }
     const unloaded = this.#unloaded.reasons
-    this.#deps.controlLoop.tell('stats', { stats, unloaded, sharing: this.#sharing() })
+    const sharing = this.#tasks
+      .map(({ name }) => name)
+      .filter((name) => this.#profiles.mayShare(name) || this.#profiles.isReturning(name))
+    this.#deps.controlLoop.tell('stats', { stats, unloaded, sharing })
     const tallies = this.#lostRuns.take()
     if (tallies.length > 0) this.#deps.controlLoop.tell('turns', { tallies })
   }

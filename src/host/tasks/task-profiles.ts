@@ -59,6 +59,11 @@ export class TaskProfiles {
     return this.#profiles.get(task)?.isAlwaysLight !== false && !this.mayShare(task)
   }
 
+  /** Whether the task has shared a thread before the deploy, and has yet to show that it still may. */
+  isReturning(task: string): boolean {
+    return this.#sharedBefore.has(task) && this.isNew(task)
+  }
+
   /** A run in a separate thread has ended. Returns whether the task may share a thread from now on. */
   ranExclusively(task: string, usage: RunUsage): boolean {
     const light = isLight(usage)

@@ -39,7 +39,7 @@ export interface PoolEvents {
 /** The control loop's side of one pool process. */
 export class PoolProcess extends ServerProcess<PoolMethods> {
   stats: PoolStats = IDLE
-  /** The tasks that share a thread. */
+  /** See `ServedToPool`. */
   sharing: readonly string[] = []
   /** It has ended by itself. */
   crashed = false

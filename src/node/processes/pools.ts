@@ -11,6 +11,8 @@ import { Supervisor } from './supervisor.ts'
 const FIRST_LOAD_DELAY_MS = 3_000
 /** A process that may rest ends after this time without a connection. */
 const REST_AFTER_MS = 1_000
+/** The process of a deploy first waits so long for the requests that its threads were loaded for. */
+const FIRST_REQUEST_MS = 20_000
 /** Less than the time after which a pool ends its idle threads. */
 const RELOAD_MS = 10_000
 /**
@@ -108,9 +110,9 @@ export class Pools extends Supervisor<PoolMethods, PoolProcess> {
     })
   }
 
-  /** The first requests after `replace` must not wait for threads. A process that may rest gets few requests. */
+  /** The first requests after `replace` must not wait for threads. A node that rests gets few requests. */
   get #nextLoad(): Parameters<PoolMethods['load']>[0] {
-    return { classes: [], threads: this.#init.mayRest ? 'first' : 'all' }
+    return { classes: [], threads: this.#init.mayRest && !this.current ? 'first' : 'all' }
   }
 
   /** A new process may wait long for its first request, for other nodes or in a trial. Its threads must not end meanwhile. */
@@ -130,7 +132,7 @@ export class Pools extends Supervisor<PoolMethods, PoolProcess> {
     this.promote(pool)
     for (const old of this.all) if (old !== pool) this.outdate(old)
     this.settle(pool.generation)
-    if (this.current === pool) this.#restWhenIdle(pool)
+    if (this.current === pool) this.#restWhenIdle(pool, FIRST_REQUEST_MS)
     else {
       // It has died since `begin`. A delay after a crash of the old code is not for the new one.
       this.cancelDelay()
@@ -210,10 +212,10 @@ export class Pools extends Supervisor<PoolMethods, PoolProcess> {
   }
 
   /** Ends a process that may rest once it has had no connection for a while. */
-  #restWhenIdle(pool: PoolProcess): void {
+  #restWhenIdle(pool: PoolProcess, afterMs = REST_AFTER_MS): void {
     if (!this.#init.mayRest) return
     const before = pool.stats
-    this.deps.world.clock.after(REST_AFTER_MS, () => {
+    this.deps.world.clock.after(afterMs, () => {
       if (pool !== this.current || this.isStopping) return
       const { stats } = pool
       const isUsed = stats.connections > 0 || before.connections > 0
