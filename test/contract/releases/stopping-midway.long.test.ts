@@ -14,9 +14,7 @@ const prints = (command: RunningCommand, words: RegExp) =>
   until(`the command prints ${words}`, () => words.test(command.stderr()))
 
 await t.test('nodes', async (t) => {
-  let rollout = 'serial'
   const config = ({ root }: Fleet) => `store: sqlite:${join(root, 'aries.db')}
-push: { rollout: ${rollout} }
 host: { spare: false, leaseMs: 10s }
 pool: { threads: 1 }
 routes: [{ path: /*, task: ../name.js }]`
@@ -42,7 +40,7 @@ export default () => new Response('${name}')`,
 
   /** `loading`: the machine that loads the code at that moment. Undefined: the code serves already. */
   const stopDuringPush = (id: string, trial: string, loading?: string) => {
-    const name = `${id} stops while ${loading ?? 'no node'} loads the code, with --trial ${trial}, ${rollout}`
+    const name = `${id} stops while ${loading ?? 'no node'} loads the code, with --trial ${trial}`
     return t.test(name, async (t) => {
       write(name, loading)
       rmSync(entered, { force: true })
@@ -71,9 +69,6 @@ export default () => new Response('${name}')`,
   await joinNode('j1')
   await ready('j1')
   await stopDuringPush('j1', '0', 'n2')
-  rollout = 'parallel'
-  configure()
-  await stopDuringPush('n1', '0', 'n1')
 })
 
 await t.test('fronts', async (t) => {
