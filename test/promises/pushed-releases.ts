@@ -238,8 +238,9 @@ export async function checkPushedReleases(
     t.match((await command('status')).stdout, 'push.rollout', 'the status names a retired setting')
   } else t.has(await again, { release: two }, 'the same files have the same name')
 
+  // It asks before it goes to a release that was pushed for another working directory.
   t.has(
-    await aries('rollback'),
+    await aries('rollback', '--yes'),
     { release: one, sentBytes: 0 },
     'a rollback finds the release before on both machines',
   )
