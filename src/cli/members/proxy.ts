@@ -121,6 +121,7 @@ function greeting(
   const admin = formatAddress(HOST, map.fronts[0]!.admin)
   return [
     `${url} forwards to ${upstreams} upstream${upstreams === 1 ? '' : 's'}; Ctrl-C stops it`,
+    '  running responses may then finish, and a second Ctrl-C cuts them',
     ...(isPortOnly
       ? [
           `  only this machine can connect; for other machines, listen on 0.0.0.0${address.slice(HOST.length)}`,

@@ -63,6 +63,7 @@ t.test(
     const urls = [await upstream(t, 'a', mayAnswer), await upstream(t, 'b', mayAnswer)]
     const proxy = await startProxy(t, ...urls)
     t.match(proxy.stdout(), `${proxy.url} forwards to 2 upstreams`)
+    t.match(proxy.stdout(), 'a second Ctrl-C cuts them')
     t.match(
       proxy.stdout(),
       /only this machine can connect; for other machines, listen on 0\.0\.0\.0:\d+\n/,
@@ -83,10 +84,8 @@ t.test(
       return /"inFlight": [1-9]/.test(stdout)
     })
     proxy.kill('SIGTERM')
-    await until(
-      'it accepts nobody',
-      async () => !(await isListening(Number(new URL(proxy.url).port))),
-    )
+    await until('it is stopping', async () => !(await fetch(`http://${proxy.admin}/readyz`)).ok)
+    t.match(await ask(`${proxy.url}/x`), { url: '/x' }, 'as a lone front, it serves while it waits')
     answer()
     t.match(await slow, { url: '/slow' })
     t.equal((await proxy.ended).code, 0)
