@@ -23,7 +23,8 @@ export function adminTokens(keys: readonly string[]): string[] {
 
 /**
  * The keys, and after them the other spellings of each that members accept. Windows leaves a byte-order mark, a
- * carriage return or a space in variables. A member sends and seals with its key as it got it.
+ * carriage return or a space in variables. A running member of 0.9.0 sends with its key as it got it, and stored data is
+ * sealed with that spelling.
  */
 export function withSpellings(keys: readonly string[]): string[] {
   const spellings = keys.flatMap((each) => {

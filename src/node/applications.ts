@@ -93,7 +93,6 @@ export class Applications {
     if (config?.lifecycle !== 'stop-first') return undefined
     const untilMs = clock.nowMs() + config.stopTimeoutMs + config.requestTimeoutMs
     while (isWanted() && clock.nowMs() < untilMs) {
-      // A node of 0.8.0 lacks the call.
       const load = await peers.call(move.to, 'applicationload', id).catch(() => undefined)
       if (load?.error !== undefined) {
         const order = { handOver: move.toEpoch, isReturning: true }

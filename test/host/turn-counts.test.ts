@@ -91,13 +91,13 @@ t.test('only successful turns tell the speed', async (t) => {
   const counts = new TurnCounts()
   counts.add({ name: 'page', kind: 'task', ms: 1 })
   counts.add({ name: 'page', kind: 'task', ms: 10, status: 500 })
-  const { failedDurations: _, ...ofOlderNode } = counts.take().map((tally) => {
+  const { failedDurations: _, ...untimed } = counts.take().map((tally) => {
     t.same(successesOf(tally), { turns: 1, durations: [1, 0] })
     return tally
   })[0]!
   t.same(
-    successesOf(ofOlderNode),
+    successesOf(untimed),
     { turns: 1, durations: [0, 1] },
-    'a node of 0.7.0 does not time failures',
+    'failures without a duration count as the quickest',
   )
 })

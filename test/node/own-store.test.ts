@@ -162,7 +162,7 @@ t.test('a free lock counts only for nodes that took it, and were not seen alive'
   const locked = 'another container with lock'
   t.equal(await waitMs(locked, async () => true), 1_000)
   t.equal(await waitMs(locked, async (nowMs) => nowMs !== 900), 2_000, 'a node has reconnected')
-  t.ok((await waitMs('another container', async () => true)) > 10_000, 'a node of 0.8.0')
+  t.ok((await waitMs('another container', async () => true)) > 10_000, 'a note without the lock')
   t.ok((await waitMs(locked, async (nowMs) => nowMs > 6_000)) > 10_000, 'the original restarts')
   const renews = async (nowMs: number) => nowMs > 0 || store.renew('n1', 1, 2 * LEASE_MS)
   t.ok((await waitMs(locked, renews)) > 10_000, 'a node without its lock has renewed its lease')

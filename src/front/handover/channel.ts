@@ -8,14 +8,14 @@ import type { Socket } from 'node:net'
 import type { Command } from '../../base/own-command.ts'
 import { fromJson, type Json, toJson } from './json-values.ts'
 
-/** Has the pid of the parent. A process of 0.9.0 expects it, and otherwise sends in V8's format. */
+/** Has the pid of the parent. A running process of 0.9.0 expects it, and otherwise sends in V8's format. */
 const JSON_PARENT_ENV = 'ARIES_JSON_PARENT'
 
 function isPacked(message: unknown): message is { readonly packed: Json } {
   return typeof message === 'object' && message !== null && 'packed' in message
 }
 
-/** The type stays readable without `unpack`. */
+/** The type stays readable without `unpack`, which a running process of 0.9.0 expects. */
 function pack(message: object): object {
   return { ...('type' in message && { type: message.type }), packed: toJson(message) }
 }

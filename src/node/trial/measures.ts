@@ -13,8 +13,8 @@ export function unservedOf(totals: TurnTotals): Share {
 }
 
 /**
- * The turns that have not failed. A failure without a duration, which comes from a node of 0.7.0 or from a response
- * that broke off, is taken to have been among the quickest turns.
+ * The turns that have not failed. A failure without a duration, which comes from a response that broke off,
+ * is taken to have been among the quickest turns.
  */
 export function successesOf(totals: TurnTotals): Pick<TurnTotals, 'durations' | 'turns'> {
   const { failed, serverErrors, failedDurations = [] } = totals

@@ -1,6 +1,6 @@
 /**
  * The list `hostPorts` that a node announces: the ports of its hosts, `ENCRYPTION_MARK`, and once more the ports of the
- * hosts that are blocked. Packets of gossip have no room for a new field. A blocked host must also stay in the first
+ * hosts that are blocked. Running members of 0.9.0 speak this form. A blocked host must also stay in the first
  * part, because fronts take a host that is missing there for ended, and would not wait for a long turn in it.
  */
 import { HOST_PORTS_MAX } from '../../gossip/packet.ts'
