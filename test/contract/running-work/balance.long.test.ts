@@ -1,4 +1,4 @@
-/** Moves for balance leave workers with running work alone, also without `finishTimeoutMs`. */
+/** Moves for balance leave workers with running work alone. */
 import t from 'tap'
 import { Scripted, wait } from '../../helpers/scripted.ts'
 import { ScriptedCluster } from '../../helpers/scripted-cluster.ts'

@@ -137,7 +137,8 @@ await t.test('a deadline shortens the stop of the node, and the application save
 })
 
 await t.test('with `start-first`, no rollback gives up a slow request', async (t) => {
-  fleet.write({ 'config/aries.yaml': configOf('1h').replace('stop-first', 'start-first') })
+  const config = configOf('1h').replace('app: {', 'app: { lifecycle: start-first,')
+  fleet.write({ 'config/aries.yaml': config })
   // After the payment has begun, this release loads until that payment is slow.
   const loads = `while (existsSync(file('old.begun')) && !existsSync(file('old.slow'))) await sleep(100)`
   write('slow start', 'process.exit()', loads)
