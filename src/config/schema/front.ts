@@ -214,7 +214,7 @@ export const frontSchema = z
     drainTimeoutMs: ms
       .default(25_000)
       .describe(
-        'Maximum time in milliseconds for requests in flight to finish when the front stops. Tunnels and event streams, which may never finish, get 3 s. `finishTimeoutMs` gives running requests more time. Keep it below the time after which your service manager kills the front, usually 30 s for containers.',
+        'Time in milliseconds for requests in flight to finish when the front stops, unless `finishTimeoutMs` gives them more (docs/reference/front-restart.md). Tunnels and event streams of a GET, which may never finish, get 3 s. Keep both settings below the time after which your service manager kills the front.',
       ),
     handoverTimeoutMs: ms
       .default(60_000)

@@ -107,14 +107,14 @@ export class DeployMoves {
   }
 
   /** Like `beginWait`, for the next stage of the deploy. All stages share one `finishTimeoutMs`. */
-  beginStage(stop: Stop): MoveWait | undefined {
+  beginStage(stop: Stop): MoveWait {
     this.#spentMs += this.#wait?.waitedMs ?? 0
     this.#wait = this.beginWait(stop)
     return this.#wait
   }
 
   /** The responses that run now keep their workers in place, unless the deploy stops. */
-  beginWait(stop: Stop): MoveWait | undefined {
+  beginWait(stop: Stop): MoveWait {
     const isWanted = (): boolean => this.#init.mayWait() && stop.why === undefined
     return this.#deps.waits.begin(isWanted, { spentMs: this.#spentMs })
   }
