@@ -98,7 +98,7 @@ export interface Release {
   readonly config: number
   /** Of the modules of workers and tasks. Absent for a front, and until the node has loaded all of them. */
   readonly code?: number | undefined
-  /** `workers`: the node starts new code, or has it on trial. `tasks`: its new tasks wait for the workers of other nodes. */
+  /** `workers`: the node takes part in a change of code. Only a running node of 0.9.0 says `tasks`, while its new tasks wait. */
   readonly deploying?: 'workers' | 'tasks' | undefined
   /** The generation of the last deploy that has ended on the node, whatever its outcome, in 32 bits. */
   readonly deployed?: number | undefined

@@ -237,7 +237,7 @@ export interface TrialInfo extends Plan {
   readonly term: number
   /** Nodes that have failed or restarted meanwhile. They run what their disks have. */
   readonly lostNodes: readonly string[]
-  /** Nodes that a forced run has gone on without. They keep the old code. */
+  /** Nodes that a forced run has gone on without. */
   readonly leftBehind?: readonly { readonly id: string; readonly why: string }[]
   readonly stage: Stage
   /** Set if the code has neither workers nor tasks. `stop-first`: all its commands have that lifecycle. */

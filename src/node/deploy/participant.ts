@@ -167,10 +167,10 @@ export class Participant {
     }
   }
 
-  /** A node that is left behind takes the code back by itself. */
+  /** A node that is left behind because it has failed takes the code back by itself. One that only lags goes on. */
   get #stage(): Stage {
     const { stage, leftBehind } = this.info
-    return leftBehind?.some(({ id }) => id === this.#init.node) ? 'undone' : stage
+    return this.#failure && leftBehind?.some(({ id }) => id === this.#init.node) ? 'undone' : stage
   }
 
   async #run(rollout: Rollout): Promise<DeployReport> {

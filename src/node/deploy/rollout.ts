@@ -341,7 +341,7 @@ export class Rollout {
     this.#direction = undefined
     this.commands.giveUp()
     for (const pool of pools.all) {
-      if (pool.generation === this.generation && !pool.retiring) pools.withdraw(pool)
+      if (pool.generation === this.generation && !pool.retiring) pools.outdate(pool)
     }
     hosts.giveUp(this.generation, before)
     // Includes processes that an earlier deploy left behind and that this one has emptied.

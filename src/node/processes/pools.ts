@@ -176,12 +176,6 @@ export class Pools extends Supervisor<PoolMethods, PoolProcess> {
     }
   }
 
-  /** Ends a process whose code is given up, when it has answered its requests. The accepted code serves again. */
-  withdraw(pool: PoolProcess): void {
-    this.outdate(pool)
-    if (pool === this.current) this.replaceRetiring()
-  }
-
   protected create(generation: number): PoolProcess {
     const resolve: PoolEvents['resolve'] = (id, suspect) => {
       this.#hasCalled = true

@@ -152,11 +152,6 @@ export class Pools extends Supervisor {
     this.settle(pool.generation)
   }
 
-  withdraw(pool: Process): void {
-    this.outdate(pool)
-    this.findCurrent()
-  }
-
   async untilWarm(): Promise<void> {}
 
   async untilUnused(): Promise<void> {}
