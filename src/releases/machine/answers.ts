@@ -1,18 +1,28 @@
-/** Reads the input of a step, and calls the follower. The guard of the admin API has seen the cluster key. */
+/** Answers the steps of a push. Those that change what the member runs go to the follower. The guard of the admin API has seen the cluster key. */
 import type { IncomingMessage } from 'node:http'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { z } from 'zod'
 import { jsonAnswer, RawAnswer } from '../../admin/handlers.ts'
 import { liftTimeLimit } from '../../admin/request-limit.ts'
 import { AriesError } from '../../base/errors.ts'
 import { jobId } from '../../wire/job.ts'
 import { parseJsonObject, readBody } from '../../wire/read-body.ts'
-import { ledgerSchema, rankOf, termsSchema } from '../shared/ledger.ts'
+import { ledgerSchema, newest, rankOf, runningAttempt, termsSchema } from '../shared/ledger.ts'
 import { refuse } from '../shared/manifest.ts'
-import { COMMAND_TEXT_LENGTH_MAX, type Steps, type StreamStep } from '../shared/steps.ts'
+import {
+  COMMAND_TEXT_LENGTH_MAX,
+  type MemberState,
+  type Steps,
+  type StreamStep,
+} from '../shared/steps.ts'
+import { keptFiles } from './asset-list.ts'
 import type { Follower } from './follower.ts'
 
 const INPUT_BYTES_MAX = 256 * 1024
 const UPLOAD_CHECK_MS = 1_000
+/** Less than the command waits for a step. */
+const GIVE_WAY_MS_MAX = 15_000
+const POLL_MS = 20
 const BYTES = { 'content-type': 'application/octet-stream' }
 
 const inputSchema = z.object({
@@ -50,14 +60,14 @@ const OF_THE_LEADER = [
 const JSON_STEPS: {
   readonly [S in keyof Steps]: (follower: Follower, input: Input) => Result<S> | Promise<Result<S>>
 } = {
-  state: (follower, { asksStore }) => follower.state(asksStore),
+  state: (follower, { asksStore }) => stateOf(follower, asksStore),
   newer: ({ ledger }, { version }) => (rankOf(ledger) > version ? { ledger } : {}),
-  heartbeat: (follower, { token, isOver }) => ({ replacedBy: follower.heartbeat(token, isOver) }),
+  heartbeat: (follower, { token, isOver }) => ({ replacedBy: heartbeat(follower, token, isOver) }),
   decide: async (follower, { ledger, asksStore }) => ({
     isWritten: await follower.copy.decide(ledger ?? malformed(), asksStore),
   }),
   adopt: (follower, { ledger }) => follower.copy.adopt(ledger ?? malformed()).then(() => ({})),
-  giveway: (follower) => follower.giveWay().then(() => ({})),
+  giveway: (follower) => giveWay(follower).then(() => ({})),
   fetch: async (follower, { release }) => ({ warning: await follower.fetch(release) }),
   check: (follower, { token, release, isRollback }) => follower.check(token, release, isRollback),
   runbefore: async ({ before }, { release, job, text }) => {
@@ -71,8 +81,10 @@ const JSON_STEPS: {
   },
   stage: (follower, { token, terms }) => follower.stage(token, terms).then(() => ({})),
   unstage: (follower) => follower.unstage().then(() => ({})),
-  traffic: (follower) => follower.traffic(),
-  kept: async (follower) => ({ files: await follower.keptFiles() }),
+  traffic: trafficOf,
+  kept: async ({ sources }) => ({
+    files: await keptFiles(sources.serving?.member.config.pushedFiles),
+  }),
 }
 
 const STREAM_STEPS: Readonly<
@@ -103,12 +115,82 @@ export async function answerStep(
     ? Object.fromEntries(new URLSearchParams(request.url?.split('?')[1]))
     : parseJsonObject(await readBody(request, INPUT_BYTES_MAX))
   const input = inputSchema.safeParse(given).data ?? malformed()
-  if (OF_THE_LEADER.includes(step)) follower.mustLead(input)
+  if (OF_THE_LEADER.includes(step)) mustLead(follower, input)
   if (step === 'offer' || step === 'fill')
     endWithCommand(request, () => follower.commands.has(input.token))
   if (isStream) return STREAM_STEPS[step as StreamStep](follower, input.release, request)
   const run: (follower: Follower, input: Input) => unknown = JSON_STEPS[step as keyof Steps]
   return jsonAnswer(await run(follower, input))
+}
+
+async function stateOf(follower: Follower, asksStore: boolean): Promise<MemberState> {
+  const { store } = follower.sources
+  if (asksStore && store) await follower.copy.adopt(newest([(await store.read()).ledger]))
+  const { ledger } = follower
+  const { serving, members } = follower.sources
+  const { copyFailure, copyDelay } = serving?.code?.() ?? {}
+  return {
+    id: follower.init.id,
+    cluster: serving?.member.config.map.cluster ?? follower.init.loader.machine!.map.map.cluster,
+    members,
+    left: serving?.view
+      .cluster()
+      .members.flatMap(({ id, state }) => (state === 'left' ? [id] : [])),
+    folderId: follower.folder.id,
+    ledger,
+    tokens: follower.commands.tokens,
+    isWaiting: serving === undefined,
+    hasStore: store !== undefined,
+    isSettled: follower.isSettled,
+    stopPhase: serving?.member.stopPhase,
+    isReady: serving?.view.self.ready === true,
+    knowsCommands: true,
+    copyFailure,
+    copyDelay,
+    trouble: follower.trouble,
+    unsaved: follower.copy.unsaved,
+    releases: await follower.folder.releases(),
+    knowsPushCommands: true,
+  }
+}
+
+/** Returns who has begun another push or rollback since that of this token. */
+function heartbeat(follower: Follower, token: string, isOver: boolean): string | undefined {
+  follower.commands.onHeartbeat(token, isOver)
+  const { history } = follower.ledger
+  const own = history.findIndex((attempt) => attempt.token === token)
+  return own === -1 ? undefined : history[own + 1]?.by
+}
+
+/** Throws `ARIES_E_PUSH_RUNS` unless the ledger says that this command pushes this release. */
+function mustLead(
+  follower: Follower,
+  { token, release }: { token: string; release: string },
+): void {
+  const attempt = runningAttempt(follower.ledger)
+  if (attempt?.token === token && attempt.release === release) return
+  throw new AriesError('ARIES_E_PUSH_RUNS', 'a newer push has replaced this push')
+}
+
+/** Resolves when no deploy runs on the node any more, or after a time. */
+async function giveWay(follower: Follower): Promise<void> {
+  const code = follower.sources.serving?.code
+  // Another deploy may have waited for the running one.
+  for (const endMs = performance.now() + GIVE_WAY_MS_MAX; performance.now() < endMs;) {
+    if (!code?.().isDeploying) return
+    code().giveWay()
+    await sleep(POLL_MS)
+  }
+}
+
+function trafficOf(follower: Follower) {
+  const counts =
+    follower.sources.serving?.traffic?.() ??
+    refuse(
+      'this member is not a running front, so it cannot report traffic for the trial of a new configuration',
+    )
+  const { stopPhase } = follower.sources.serving!.member
+  return { ...counts, isStaged: follower.staged !== undefined, stopPhase }
 }
 
 /**

@@ -79,7 +79,7 @@ async function waitForRelease(
       id,
       host: adminBindOf(withOwnAddress(entry, own)),
       port: entry.admin,
-      keys: () => follower.keys,
+      keys: () => follower.sources.keys,
       log,
       answer: (step, request) => answerStep(follower, step, request),
     }))
