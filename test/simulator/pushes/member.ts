@@ -141,7 +141,10 @@ export class Member {
         ask: (name: string, params: Params) => this.#answer(name, params),
       },
       code: node && (() => node.code()),
-      traffic: () => ({ routes: { '/*': { ...this.#counts } }, targets: {}, recent: ['/*'] }),
+      traffic: () => {
+        const routes = { '/*': { ...this.#counts } }
+        return { routes, latest: routes, targets: {}, recent: ['/*'] }
+      },
     } as never)
     follower.start(() => this.refresh())
     machine.downSinceMs = undefined
