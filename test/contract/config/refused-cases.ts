@@ -249,7 +249,7 @@ export const REFUSED: readonly {
   {
     name: 'a retired lifecycle',
     config: `${CONFIG}classes: { counter: { lifecycle: embedded } }\n`,
-    says: [/classes\.counter\.lifecycle: is retired, .*remove the setting/],
+    says: [/classes\.counter\.lifecycle: `embedded` is retired, .*remove the setting/],
   },
   {
     name: 'a class pinned to a node that the map does not have',
