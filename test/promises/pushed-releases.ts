@@ -145,7 +145,7 @@ async function start(t: Test, build: Build, folder: string, variables: Record<st
       ;[status, text] = [response.status, await response.text()]
       return status !== 503
     })
-    if (status !== 200) throw new Error(`${method} ${path}: ${text}`)
+    if (status !== 200) throw new Error(`${method} ${path}: status ${status}, ${text}`)
     return text
   }
   return { cutPower, allRespond, command, aries, writeProject, push, ask }
@@ -229,7 +229,9 @@ export async function checkPushedReleases(
 
   await allRespond('/readyz')
   await serves('two', ['one', 'two'], 'after the upgrade')
-  t.match(await ask(`/${scriptOf('one')}`), "'one'", 'it keeps the script of the release before')
+  const script = ask(`/${scriptOf('one')}`)
+  if (folder.endsWith('with edition 2')) t.match(await script, "'one'", 'the old script is kept')
+  else await t.rejects(script, /status 404/, 'the withdrawn script does not return')
   t.has(await aries('status'), { mapEpoch: PUSHED_EPOCH }, 'the pushed cluster file counts')
   t.has(await aries('releases'), history, 'the history is whole')
   const again = aries('push', '--dry-run')

@@ -20,7 +20,7 @@ import type { NodeCode } from '../../member/release-follower.ts'
 import type { Choice } from '../shared/ledger.ts'
 import type { ReleaseFolder } from './folder.ts'
 import { routeTermsOf } from './route-terms.ts'
-import { hasLostDirectory } from './stored-release.ts'
+import { pastOf } from './stored-release.ts'
 
 const OWN_SETTINGS = {
   releases: true,
@@ -186,15 +186,16 @@ export async function loadRelease(
   const folders = config.jobs.folders.map((each) =>
     (each + sep).startsWith(root + sep) ? folder.current + each.slice(root.length) : each,
   )
-  const isMoved = await hasLostDirectory(summary, config.file)
-  const upgradeNotes = [...(config.upgradeNotes ?? []), ...(isMoved ? [LOST_DIRECTORY] : [])].map(
-    (note) => `release ${release}: ${note}`,
-  )
+  const { hasLostDirectory, hasKeptNoAssets } = await pastOf(summary, config.file)
+  const upgradeNotes = [
+    ...(config.upgradeNotes ?? []),
+    ...(hasLostDirectory ? [LOST_DIRECTORY] : []),
+  ].map((note) => `release ${release}: ${note}`)
   options.warnings?.push(...upgradeNotes)
   return {
     ...config,
     upgradeNotes,
-    ...(isMoved && { hasLostDirectory: true }),
+    ...(hasLostDirectory && { hasLostDirectory }),
     release,
     codeRelease: release,
     codeStart: { cwd: root, nodeEnv },
@@ -203,7 +204,7 @@ export async function loadRelease(
       links: linkedFolders.map((path) => join(root, path)),
       keptFolder: folder.keptFolder,
       routes: routeTermsOf(config, root),
-      keepAssetsMs,
+      keepAssetsMs: hasKeptNoAssets ? 0 : keepAssetsMs,
     },
     releases: { folder: machine.folder! },
     machineFiles: [machine.file, machine.map.file],

@@ -9,7 +9,7 @@ import type { ConfigDocument } from '../../config/document.ts'
  * that is not replaced may say so. The code of a Cloudflare project does not count: its platform has no such directory.
  */
 export function usesMemberDirectory(document: ConfigDocument): boolean {
-  const usual = String(document.setting('edition')).trim() === '2' ? 'release' : 'member'
+  const usual = hasFormerDefaults(document) ? 'member' : 'release'
   const { workingDirectory = usual } = Object(document.setting('push'))
   const mayNameModules = [
     ...document.list('routes'),
@@ -21,4 +21,8 @@ export function usesMemberDirectory(document: ConfigDocument): boolean {
     workingDirectory !== 'release' &&
     mayNameModules.some(([, each]) => 'task' in Object(each) || 'worker' in Object(each))
   )
+}
+
+export function hasFormerDefaults(document: ConfigDocument): boolean {
+  return String(document.setting('edition')).trim() !== '2'
 }
