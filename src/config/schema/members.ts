@@ -291,7 +291,7 @@ export const moveSchema = z
     turnBudgetMs: ms
       .default(2_000)
       .describe(
-        'Maximum time in milliseconds that a move waits for the running turn. After that the move is aborted. If the `stop` method of the worker takes more than half of this time, the worker moves without the changes of `stop`.',
+        'Maximum time in milliseconds that a move waits for the running turn. After that the move is aborted. A deploy, a drain and `aries move` add `requestTimeoutMs` of the class to this time. If the `stop` method of the worker takes more than half of this time, the worker moves without the changes of `stop`.',
       ),
     concurrency: integer(1, 64)
       .default(8)

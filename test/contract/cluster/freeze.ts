@@ -22,7 +22,12 @@ export async function frozenOnItsWay(t: Test, cluster: TestCluster): Promise<voi
     (await cluster.get(worker)) as { queued: number; cannotMove?: string }
   await until('the turn runs', async () => (await seen()).cannotMove !== undefined)
   const { cannotMove: before } = await seen()
-  // Unlike a single move it waits for as long as the turn takes.
+  // With this deadline, the move begins although the turn still runs.
+  await cluster.post(`/api/nodes/${node}/deadline`, {
+    command: 'test',
+    leftMs: 0,
+    worker: 'library/frozen',
+  })
   const drain = cluster.post(`/api/nodes/${node}/drain`)
   await until('it waits for the turn', async () => (await seen()).cannotMove !== before)
   // Not by `fetch`, which sends again what is answered 421.

@@ -5,7 +5,7 @@ import type { TestCluster } from '../../helpers/cluster.ts'
 import { Client } from '../../helpers/load.ts'
 import { until } from '../../helpers/until.ts'
 
-/** A turn that waits puts a move off; `ps` says why, until it is over. */
+/** A move waits for a long turn, which `ps` shows until it is over. */
 export async function longTurnPutsMoveOff(t: Test, cluster: TestCluster): Promise<void> {
   const client = new Client(cluster.url)
   t.teardown(() => client.close())
@@ -20,13 +20,14 @@ export async function longTurnPutsMoveOff(t: Test, cluster: TestCluster): Promis
   await until('ps says it', async () =>
     /^a turn has run for \d+ s$/.test((await cannotMove()) ?? ''),
   )
-  const refused = await cluster.post('/api/workers/library/a/move', { to })
-  t.not(refused.status, 200)
-  t.match(JSON.stringify(refused.body), /a turn ran on for over 1000 ms/)
+  const moving = cluster.post('/api/workers/library/a/move', { to })
+  await until('the turn has outlasted move.turnBudgetMs', async () =>
+    /^a turn has run for (?:[3-9]|\d\d+) s$/.test((await cannotMove()) ?? ''),
+  )
   writeFileSync(gate, '')
-  t.equal((await turn).status, 200, 'the turn counts')
-  await until('it can be moved', async () => (await cannotMove()) === undefined)
-  const moved = await cluster.post('/api/workers/library/a/move', { to })
+  t.match(await turn, { status: 200, node }, 'the turn counts')
+  const moved = await moving
+  t.equal(await cannotMove(), undefined)
   t.equal(moved.status, 200, JSON.stringify(moved.body))
   t.same(JSON.parse((await client.send('GET', '/library/a')).body), ['Emma'])
 }

@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
 import t from 'tap'
 import { forever, Scripted, wait } from '../../helpers/scripted.ts'
-import { ScriptedCluster } from '../../helpers/scripted-cluster.ts'
+import { type RemoteWorker, ScriptedCluster } from '../../helpers/scripted-cluster.ts'
 import { until } from '../../helpers/until.ts'
 
 /** The entry `stop` says how its `stop` ends. */
@@ -20,6 +20,7 @@ class Leaver extends Scripted {
 const workers = {
   leaver: Leaver,
   drowsy: Leaver,
+  stubborn: Leaver,
   hasty: Scripted,
   library: Scripted,
   interleaving: class extends Scripted {
@@ -34,11 +35,21 @@ const workers = {
 }
 const classes = {
   drowsy: { sleepAfterMs: 200 },
+  // Its `stop` has half of this time and half of `move.turnBudgetMs`, which is 10 s here.
+  stubborn: { requestTimeoutMs: 12_000 },
   bank: { sleepAfterMs: 700 },
   hasty: { requestTimeoutMs: 2_000, queueMax: 2 },
   library: { readsMax: 4 },
 }
 const app = await ScriptedCluster.start(t, { nodes: 2, workers, config: { classes } })
+
+/** As with `--finish-timeout 0`, the move begins although a turn still runs. */
+async function moveAtOnce(worker: RemoteWorker): Promise<unknown> {
+  const { node } = await worker.info()
+  const order = { command: worker.path, leftMs: 0, worker: worker.path }
+  await app.cluster.post(`/api/nodes/${node}/deadline`, order)
+  return worker.move()
+}
 
 // Alone, because a host refuses all changes for a moment after the store has refused one.
 await t.test('the host goes on when the store refuses the last turn before a move', async (t) => {
@@ -53,7 +64,7 @@ await t.test('the host goes on when the store refuses the last turn before a mov
     self.add('refused')
   })
   await app.noted('last turn')
-  const moving = t.rejects(worker.move())
+  const moving = t.rejects(moveAtOnce(worker))
   await worker.shows('cannotMove', /^it is moving/)
   app.open('last turn')
   t.equal((await last).code, 'ARIES_E_STORE')
@@ -118,7 +129,7 @@ for (const name of ['leaver', 'relaxed', 'bank']) {
 
 for (const stop of ['well', 'throws', 'hangs']) {
   t.test(`a move takes along what a \`stop\` that ends well has done: ${stop}`, async (t) => {
-    const worker = app.worker('leaver')
+    const worker = app.worker(stop === 'hangs' ? 'stubborn' : 'leaver')
     await worker.run((self, stop) => void self.state.set('stop', stop), stop)
     const guest = await worker.connect()
     await worker.move()
@@ -151,22 +162,15 @@ t.test('alarms, and the data, tags and protocol of a WebSocket go along', async 
   await worker.stores('alarm', 1)
 })
 
-t.test('a stream of events ends with the move, and other responses continue', async (t) => {
+t.test('the event stream of a GET holds no move, and ends with it', async (t) => {
   const worker = app.worker('leaver')
-  const listen = (type: string) => {
-    const url = worker.url((_, type) => {
-      const body = new ReadableStream({
-        start: (to) => wait('last piece').then(() => [to.enqueue(Buffer.from('end')), to.close()]),
-      })
-      return new Response(body, { headers: { 'content-type': type } })
-    }, type)
-    return fetch(url)
-  }
-  const [events, other] = [await listen('text/event-stream'), await listen('text/plain')]
+  const url = worker.url(
+    () => new Response(new ReadableStream(), { headers: { 'content-type': 'text/event-stream' } }),
+    undefined,
+  )
+  const events = await fetch(url)
   await worker.move()
   t.equal(await events.text(), '')
-  app.open('last piece')
-  t.equal(await other.text(), 'end')
 })
 
 /** Work that saves its result by a call. */
