@@ -4,6 +4,7 @@ import t from 'tap'
 import { isOpen, Scripted, wait } from '../../helpers/scripted.ts'
 import { eventually, type RemoteWorker, ScriptedCluster } from '../../helpers/scripted-cluster.ts'
 import { until } from '../../helpers/until.ts'
+import { command, prints } from '../running-work/answers.ts'
 
 /** Longer than a deploy waits for an old host, and than a node waits for a host that does not report. */
 const OUTLASTS_MS = 36_000
@@ -29,25 +30,40 @@ const app = await ScriptedCluster.start(t, {
   },
 })
 
-const download = (worker: RemoteWorker) =>
+const download = (worker: RemoteWorker, gate: string) =>
   fetch(
-    worker.url(() => {
+    worker.url((_, name) => {
       async function* rows() {
         yield Buffer.from('first,')
-        await wait('export')
+        await wait(name)
         yield Buffer.from('last')
       }
       return new Response(ReadableStream.from(rows()))
-    }),
+    }, gate),
   )
 
-const [streaming, buffering] = [app.worker('own'), app.worker('own')]
-const stream = await download(streaming)
-const large = await fetch(
-  buffering.url((_, bytes) => new Response(new Uint8Array(bytes)), LARGE_BYTES),
+/** Moves the worker, and leaves the response of `begin` in its old host. Only one that begins while the move waits stays behind. */
+async function leaveBehind(begin: (worker: RemoteWorker) => Promise<Response>) {
+  const worker = app.worker('own')
+  const early = await download(worker, worker.key)
+  const { pid, node } = (await worker.run((self) => ({ pid: process.pid, node: self.node }))) as {
+    pid: number
+    node: string
+  }
+  const move = command(app.cluster, 'move', worker.path, node === 'n1' ? 'n2' : 'n1')
+  await prints(move, /waits for running work/)
+  const response = await begin(worker)
+  app.open(worker.key)
+  await early.text()
+  t.match(await move.ended, { code: 0 })
+  return { response, pid }
+}
+
+const stream = await leaveBehind((worker) => download(worker, 'export'))
+const large = await leaveBehind((worker) =>
+  fetch(worker.url((_, bytes) => new Response(new Uint8Array(bytes)), LARGE_BYTES)),
 )
-const oldPids = await Promise.all([streaming, buffering].map((one) => one.run(() => process.pid)))
-await Promise.all([streaming.move(), buffering.move()])
+const oldPids = [stream.pid, large.pid]
 const outlasted = sleep(OUTLASTS_MS)
 
 t.test('a worker that is still moving takes a place of `perNodeMax`', async (t) => {
@@ -74,8 +90,11 @@ t.test('a worker that is still moving takes a place of `perNodeMax`', async (t) 
 t.test('a host whose worker has left completes its responses', async (t) => {
   await outlasted
   app.open('export')
-  t.equal(await stream.text().catch(String), 'first,last')
-  t.equal(await large.arrayBuffer().then(({ byteLength }) => byteLength, String), LARGE_BYTES)
+  t.equal(await stream.response.text().catch(String), 'first,last')
+  t.equal(
+    await large.response.arrayBuffer().then(({ byteLength }) => byteLength, String),
+    LARGE_BYTES,
+  )
   await until('both old hosts have ended', async () => {
     const processes = (await app.cluster.get('/api/status')).flatMap((node) => node.processes)
     return !processes.some(({ pid }) => oldPids.includes(pid))
