@@ -118,8 +118,8 @@ t.test('calls of a project', async (t) => {
   // Nothing else moves the objects.
   const config = { ...PATIENT, classes: { Room: { stay: true } }, pool: { taskTimeoutMs: 60_000 } }
   const cluster = await startProject(t, project, { config })
-  const ask = async (path: string): Promise<unknown> => {
-    const response = await fetch(`${cluster.url}/run/${path}`)
+  const ask = async (path: string, headers = {}): Promise<unknown> => {
+    const response = await fetch(`${cluster.url}/run/${path}`, { headers })
     if (response.ok) return response.json()
     throw new Error(`${path}: ${response.status} ${await response.text()}`)
   }
@@ -168,7 +168,8 @@ t.test('calls of a project', async (t) => {
   })
 
   await t.test('a stream continues after a move of its object', async (t) => {
-    const bytes = ask('reading/a')
+    // For any other client, the move would wait for the end of the stream.
+    const bytes = ask('reading/a', { accept: 'text/event-stream' })
     await told('reads')
     await place('a', 'n1')
     await ask('goOn')
