@@ -84,11 +84,10 @@ class Watcher {
 
   #measure(server: KnownServer, restartsPings: boolean): KnownServer & Server {
     const { host, port, reportAgeMs } = server
-    const gauges = this.#gauges.get(addressOf(server)) ?? {
+    const gauges = this.#gauges.getOrInsertComputed(addressOf(server), () => ({
       pings: new Pings(host),
       test: new ServerTest(host, port),
-    }
-    this.#gauges.set(addressOf(server), gauges)
+    }))
     if (restartsPings && gauges.pings.failure !== undefined) {
       gauges.pings.stop()
       gauges.pings = new Pings(host)

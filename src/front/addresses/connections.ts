@@ -243,8 +243,7 @@ export class AddressConnections implements ClientWatcher {
 
     /** Returns how many cannot be restored, because this machine still knows an earlier connection of that client. */
     restore: ({ address, packed }: At & Pick<Batch, 'packed'>): number => {
-      const incoming = this.#incoming.get(address) ?? []
-      this.#incoming.set(address, incoming)
+      const incoming = this.#incoming.getOrInsert(address, [])
       const batch = this.#admit(packed, incoming.length)
       return batch.filter((carried) => !this.#restore(carried, incoming)).length
     },

@@ -356,9 +356,7 @@ export class Departure {
   /** Whether a NAT rule of this machine has changed the destination of the connection. */
   isTranslated(tracked: Tracked, fd = handleOf(tracked.stream!).fd ?? -1): boolean {
     if (this.#translated === undefined) return false
-    const is = this.#translated.get(tracked) ?? isTranslated(fd, tracked.ends)
-    this.#translated.set(tracked, is)
-    return is
+    return this.#translated.getOrInsertComputed(tracked, () => isTranslated(fd, tracked.ends))
   }
 
   open(): Tracked[] {

@@ -47,8 +47,7 @@ export class PassingProbes {
 
   /** Opens a passage. Undefined: that does not work, and `whyNot` has the reason. */
   async open({ address, to, link }: Way) {
-    const results = this.#results.get(link) ?? new Map<string, Result>()
-    this.#results.set(link, results)
+    const results = this.#results.getOrInsertComputed(link, () => new Map<string, Result>())
     const note = (why: string | undefined, pauseMs: number): void => {
       results.set(address, { why, pauseMs, untilMs: performance.now() + pauseMs })
     }

@@ -443,8 +443,7 @@ export class VirtualAddresses {
 
   #move(planned: PlannedMove): Promise<AddressMove> {
     const { address } = planned
-    const move = this.#moves.get(address) ?? this.#runMove(planned)
-    this.#moves.set(address, move)
+    const move = this.#moves.getOrInsertComputed(address, () => this.#runMove(planned))
     return move.finally(() => this.#moves.delete(address))
   }
 
@@ -923,9 +922,7 @@ export class VirtualAddresses {
   }
 
   #listOf(id: string): ClientList {
-    const list = this.#others.get(id) ?? new ClientList()
-    this.#others.set(id, list)
-    return list
+    return this.#others.getOrInsertComputed(id, () => new ClientList())
   }
 
   /** They serve these methods, too, when the map has addresses. */

@@ -47,12 +47,10 @@ function wildcardOf(name: string): string {
 }
 
 function kindOf(served: Served): string {
-  let kind = KINDS.get(served)
-  if (kind === undefined) {
-    kind = createPrivateKey(served.key).asymmetricKeyType ?? ''
-    KINDS.set(served, kind)
-  }
-  return kind
+  return KINDS.getOrInsertComputed(
+    served,
+    () => createPrivateKey(served.key).asymmetricKeyType ?? '',
+  )
 }
 
 const KINDS = new WeakMap<Served, string>()

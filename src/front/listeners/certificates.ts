@@ -427,9 +427,7 @@ let lastId = 0
 
 function served(certificate: Certificate): Served {
   const { cert, key, names } = certificate
-  const part = servedParts.get(certificate) ?? { id: ++lastId, cert, key, names }
-  servedParts.set(certificate, part)
-  return part
+  return servedParts.getOrInsertComputed(certificate, () => ({ id: ++lastId, cert, key, names }))
 }
 
 async function inBatches<T, R>(all: readonly T[], map: (one: T) => Promise<R>): Promise<R[]> {

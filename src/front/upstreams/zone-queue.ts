@@ -16,8 +16,7 @@ export class ZoneQueue {
 
   async run<T>(name: string, lookUp: () => Promise<T>): Promise<T> {
     const parent = name.slice(name.indexOf('.') + 1)
-    const zone = this.#zones.get(parent) ?? { running: 0, waiting: [] }
-    this.#zones.set(parent, zone)
+    const zone = this.#zones.getOrInsertComputed(parent, () => ({ running: 0, waiting: [] }))
     if (zone.running < RUNNING_MAX) zone.running += 1
     else await new Promise<void>((next) => zone.waiting.push(next))
     try {

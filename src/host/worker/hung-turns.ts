@@ -114,8 +114,6 @@ export class HungTurns {
 
   #reportOf({ id }: OpenWorker): Report {
     const empty = { class: id.class, runningMs: [], endedMs: 0, hasTimedOut: false, aborted: [] }
-    const report = this.#reports.get(id.class) ?? empty
-    this.#reports.set(id.class, report)
-    return report
+    return this.#reports.getOrInsert(id.class, empty)
   }
 }

@@ -180,11 +180,10 @@ export class Hurry {
 
   /** Repeats the order to give up hung turns, and returns how long the process has kept such orders waiting. */
   #blockedMs(host: HostProcess): number {
-    const answers = this.#answers.get(host) ?? {
+    const answers = this.#answers.getOrInsertComputed(host, () => ({
       waitMs: undefined,
       blockedMs: host.isSilent ? host.silentMs : 0,
-    }
-    this.#answers.set(host, answers)
+    }))
     const longWaitMs = ({ waitMs = 0 }: Answers): number => (waitMs >= ANSWER_MS ? waitMs : 0)
     if (answers.waitMs === undefined) {
       answers.waitMs = 0

@@ -146,12 +146,9 @@ export class Evictions {
    */
   evict(node: string, incarnation: number, what = 'a dead node'): Promise<boolean> {
     const name = `${node} ${incarnation}`
-    let evicting = this.#evicting.get(name)
-    if (!evicting) {
-      evicting = this.#evict(node, incarnation, what).finally(() => this.#evicting.delete(name))
-      this.#evicting.set(name, evicting)
-    }
-    return evicting
+    return this.#evicting.getOrInsertComputed(name, () =>
+      this.#evict(node, incarnation, what).finally(() => this.#evicting.delete(name)),
+    )
   }
 
   async #evict(node: string, incarnation: number, what: string): Promise<boolean> {

@@ -275,8 +275,7 @@ export class Ownership {
   ): boolean {
     if (!isUnregistered(error)) return false
     const nowMs = this.#deps.world.clock.nowMs()
-    const sinceMs = unregisteredSinceMs.get(incarnation) ?? nowMs
-    unregisteredSinceMs.set(incarnation, sinceMs)
+    const sinceMs = unregisteredSinceMs.getOrInsert(incarnation, nowMs)
     return nowMs - sinceMs >= EVICTION_PING_MS
   }
 

@@ -91,8 +91,7 @@ class Page {
 const pagesOfThread = new Map<string, Page>()
 
 function pageFor(log: Logger, file: string): Page {
-  const page = pagesOfThread.get(file) ?? new Page(file)
-  pagesOfThread.set(file, page)
+  const page = pagesOfThread.getOrInsertComputed(file, () => new Page(file))
   page.read((err) =>
     log.warn({ err, file }, 'an error page cannot be read; check the files in `errorPages`'),
   )

@@ -28,9 +28,7 @@ const UP_AND_RUNNING = 0x41
 const sockets = new Map<number, number>()
 
 function socketOf(family: number, type: number): number {
-  const fd = sockets.get(family) ?? libc().socket(family, type)
-  sockets.set(family, fd)
-  return fd
+  return sockets.getOrInsertComputed(family, () => libc().socket(family, type))
 }
 
 /** Call it before the thread ends. */
