@@ -1,9 +1,10 @@
 /** Builds a project: runs its build command, then bundles it into one module. */
+
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { delimiter, dirname, join } from 'node:path'
 import { AriesError } from '../../base/errors.ts'
-import { killGroup } from '../../base/kill-group.ts'
+import { signalGroup } from '../../base/signals.ts'
 import { adminsOf } from '../../config/admin.ts'
 import { ConfigDocument } from '../../config/document.ts'
 import { findConfig } from '../../config/find.ts'
@@ -65,7 +66,7 @@ export async function runBuildCommand(
     // With its own process group, the command can be killed with all its child processes.
     detached: signal !== undefined,
   })
-  signal?.addEventListener('abort', () => child.pid && killGroup(child.pid))
+  signal?.addEventListener('abort', () => child.pid && signalGroup(child.pid, 'SIGKILL'))
   try {
     const [code, ended] = (await once(child, 'exit')) as [number | null, string | null]
     return code === 0 ? undefined : `\`${command}\` ended with ${ended ?? `code ${code}`}`

@@ -1,8 +1,9 @@
 /** One run of a member or of the demo upstreams, from its start to its end. */
+
 import { type ChildProcess, spawn } from 'node:child_process'
 import { closeSync, openSync } from 'node:fs'
 import { DEV_V8_FLAGS } from '../../base/child-process.ts'
-import { killGroup } from '../../base/kill-group.ts'
+import { signalGroup } from '../../base/signals.ts'
 import { DEV, DEV_CODE } from '../../config/running.ts'
 import { GIVEN_ENV, type GivenConfig, giveConfig } from '../members/given-config.ts'
 import type { MemberMessage } from '../members/member.ts'
@@ -89,6 +90,6 @@ export class ProcessRun implements Run {
   }
 
   kill(): void {
-    if (this.pid !== undefined) killGroup(this.pid)
+    if (this.pid !== undefined) signalGroup(this.pid, 'SIGKILL')
   }
 }

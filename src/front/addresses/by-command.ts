@@ -1,5 +1,6 @@
 import { spawn } from 'node:child_process'
 import { Backoff } from '../../base/backoff.ts'
+import { signalGroup } from '../../base/signals.ts'
 import { environmentForCode } from '../../config/environment.ts'
 import type { VirtualAddress } from '../../config/virtual-addresses.ts'
 import type { Attachment } from './attachment.ts'
@@ -162,11 +163,7 @@ async function runCommand(verb: string, init: ByCommandInit): Promise<string | u
       resolve(why && (output.trim() === '' ? why : `${why}: ${output.trim()}`))
     }
     const timer = setTimeout(() => {
-      try {
-        process.kill(-child.pid!, 'SIGKILL')
-      } catch {
-        // It has just ended.
-      }
+      signalGroup(child.pid!, 'SIGKILL')
       end(`did not end within ${timeoutMs} ms`)
     }, timeoutMs)
     child.on('error', (error) => end(cannotStart(error)))

@@ -4,9 +4,11 @@
  * and forwards signals. A pipe connects it to its child, and each successor inherits the pipe. When the last process has
  * closed it, the front has ended. The keeper of jobs is another process, of a node.
  */
+
 import { Socket } from 'node:net'
 import { createInterface } from 'node:readline'
 import type { Duplex } from 'node:stream'
+import { sendSignal } from '../../base/signals.ts'
 import { KEEPER_FD } from './handover.ts'
 
 type TurnOutput =
@@ -38,15 +40,6 @@ export class SuccessorPipe {
   /** Sends a signal to the process that accepts the clients, if it still runs. */
   signal(signal: NodeJS.Signals): void {
     sendSignal(this.pid, signal)
-  }
-}
-
-/** Sends a signal to a process that may have ended. */
-export function sendSignal(pid: number, signal: NodeJS.Signals): void {
-  try {
-    process.kill(pid, signal)
-  } catch {
-    // The process has ended. That is reported in other ways.
   }
 }
 

@@ -1,5 +1,5 @@
 /** Bounds the number of replaced processes, because each may finish responses for minutes and keeps its memory meanwhile. */
-import { sendSignal } from './keeper-pipe.ts'
+import { sendSignal } from '../../base/signals.ts'
 
 /** With fewer, a few restarts in a row would cut responses. */
 export const REPLACED_MAX = 8
@@ -14,9 +14,5 @@ export function limitReplaced(pids: readonly number[]): number[] {
 }
 
 export function isRunning(pid: number): boolean {
-  try {
-    return process.kill(pid, 0)
-  } catch {
-    return false
-  }
+  return sendSignal(pid, 0)
 }

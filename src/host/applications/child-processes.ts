@@ -1,7 +1,9 @@
 /** Ends the processes that an application has started when its own process ends, however that happens. */
+
 import { type ChildProcess, spawn } from 'node:child_process'
 import { subscribe } from 'node:diagnostics_channel'
 import type { Socket } from 'node:net'
+import { signalGroup } from '../../base/signals.ts'
 
 /** Each line lists the process groups. The input ends with the process of the application. */
 const GUARD = `trap '' INT TERM HUP; while read -r line; do groups=$line; done; kill -KILL $groups`
@@ -21,7 +23,7 @@ export function endChildrenWithProcess(): void {
   const leaders = new Set<number>()
   const tell = (): void => void input.write(`${Array.from(leaders, (pid) => -pid).join(' ')}\n`)
   const add = (pid: number): boolean => {
-    if (!leadsGroup(pid)) return false
+    if (!signalGroup(pid, 0)) return false
     leaders.add(pid)
     tell()
     return true
@@ -34,12 +36,4 @@ export function endChildrenWithProcess(): void {
       if (add(child.pid!)) child.once('exit', () => leaders.delete(child.pid!) && tell())
     })
   })
-}
-
-function leadsGroup(pid: number): boolean {
-  try {
-    return process.kill(-pid, 0)
-  } catch {
-    return false
-  }
 }

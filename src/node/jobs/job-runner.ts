@@ -2,13 +2,13 @@ import { entryUrl } from '../../base/child-process.ts'
 import { addLimitCount } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
 import { machineMs } from '../../base/machine-clock.ts'
+import { signalGroup } from '../../base/signals.ts'
 import type { TimerHandle, World } from '../../base/world.ts'
 import type { JobUsage } from '../../wire/job.ts'
 import type { ProcessInfo } from '../../wire/rpc.ts'
 import { Child } from '../processes/child.ts'
 import type { JobEnd, JobStart, KeeperSetup, ServedToKeeper } from './keeper/keeper-ipc.ts'
 import type { KeeperMethods } from './keeper/main.ts'
-import { signalGroup } from './keeper/process-group.ts'
 
 const SHUTDOWN_MS = 1_000
 

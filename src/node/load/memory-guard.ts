@@ -2,6 +2,7 @@ import { Cgroup } from '../../base/cgroup.ts'
 import { formatWorkerId } from '../../base/identity.ts'
 import { limitReached } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
+import { sendSignal } from '../../base/signals.ts'
 import type { Clock } from '../../base/world.ts'
 import type { Shortage } from '../../host/control/memory.ts'
 import { IDLE_MAX, USHER } from '../../placement/limits.ts'
@@ -200,12 +201,8 @@ export class MemoryGuard {
 
   #kill(pid: number, memoryBytes: number): void {
     const { hosts, log } = this.#deps
-    try {
-      process.kill(pid, 'SIGKILL')
-    } catch {
-      // It has just ended.
-      return
-    }
+    // It may just have ended.
+    if (!sendSignal(pid, 'SIGKILL')) return
     const host = hosts.all.find((one) => one.pid === pid)
     if (host) host.crashed = true
     const worker = host?.onlyWorker && formatWorkerId(host.onlyWorker)

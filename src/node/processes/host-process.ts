@@ -3,10 +3,10 @@ import { availableParallelism } from 'node:os'
 import { entryUrl, SEMI_SPACE_MB } from '../../base/child-process.ts'
 import { AriesError } from '../../base/errors.ts'
 import { formatWorkerId, type WorkerId } from '../../base/identity.ts'
-import { killGroup } from '../../base/kill-group.ts'
 import { addLimitCount, limitReached } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
 import { oomKills } from '../../base/oom-killer.ts'
+import { signalGroup } from '../../base/signals.ts'
 import type { Config } from '../../config/schema.ts'
 import type { ResolveOwner } from '../../host/calls/caller.ts'
 import type { HostSamples, HostSetup, HostStats } from '../../host/control/child-ipc.ts'
@@ -455,7 +455,7 @@ export class HostProcess extends ServerProcess<HostMethods> {
   }
 
   #down(how: string, ranMs: number, signal: NodeJS.Signals | null): void {
-    if (this.#group !== 0 && this.hasApplication) killGroup(this.#group)
+    if (this.#group !== 0 && this.hasApplication) signalGroup(this.#group, 'SIGKILL')
     const hasExited = signal === null && this.hasApplication && !this.retiring
     this.crashed ||= CRASHES.has(signal) || (hasExited && this.onlyWorker !== undefined)
     // V8 aborts when the heap is full. Only its output tells that from an abort of native code.

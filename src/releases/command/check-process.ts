@@ -1,10 +1,11 @@
 /** One run of `push.check` on the computer that pushes. */
+
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { milliseconds } from '../../admin/text.ts'
 import { ENVIRONMENT_FILE } from '../../base/environment-file.ts'
-import { killGroup } from '../../base/kill-group.ts'
+import { signalGroup } from '../../base/signals.ts'
 import type { CommandLine } from '../../config/schema/command.ts'
 import { interpolate } from '../../config/text/interpolate.ts'
 import { commandEnvironment } from '../../node/commands/environment.ts'
@@ -59,7 +60,7 @@ export async function runCheck(
   }
   const closed = once(child, 'close')
   const kill = (): void => {
-    for (const group of groupsIn(child.pid!)) killGroup(group)
+    for (const group of groupsIn(child.pid!)) signalGroup(group, 'SIGKILL')
   }
   const limit = AbortSignal.timeout(timeoutMs)
   const stop = AbortSignal.any([signal, limit])

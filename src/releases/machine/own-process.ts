@@ -6,8 +6,8 @@ import { pipeline } from 'node:stream/promises'
 import { fileURLToPath } from 'node:url'
 import { runningNode } from '../../base/child-process.ts'
 import { fromBody } from '../../base/errors.ts'
-import { killGroup } from '../../base/kill-group.ts'
 import { ownFilesForChild } from '../../base/own-files.ts'
+import { signalGroup } from '../../base/signals.ts'
 import { environmentForCode } from '../../config/environment.ts'
 import type { CodeStart } from '../../config/schema/push.ts'
 import { refuse } from '../shared/manifest.ts'
@@ -35,7 +35,7 @@ export function startProcess(
   }) as ChildProcessWithoutNullStreams
   // The result of the process tells what it has missed.
   child.on('error', () => undefined)
-  if (runsUserCode) child.on('exit', () => killGroup(child.pid!))
+  if (runsUserCode) child.on('exit', () => signalGroup(child.pid!, 'SIGKILL'))
   pipeline(Buffer.isBuffer(input) ? [input] : input, child.stdin).catch(() => undefined)
   return child
 }

@@ -1,11 +1,12 @@
 /** One copy of a command, from the choice of its port until no process of its group is left. */
+
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Address } from '../../../base/address.ts'
 import { spawnKilledFirst } from '../../../base/oom-killer.ts'
+import { signalGroup } from '../../../base/signals.ts'
 import type { Outbox } from '../../../host/authors/printed.ts'
-import { signalGroup } from '../../jobs/keeper/process-group.ts'
 import { CopyOutput } from './copy-output.ts'
 import { forgetGroup, guardGroup, recordedGroup, recordGroup, untilGone } from './group-watch.ts'
 import { argvOf, programProblem } from './program.ts'

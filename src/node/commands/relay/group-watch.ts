@@ -1,9 +1,11 @@
 /** Makes sure that a process group ends, and finds out when it has, also after a crash of the process that started it. */
+
 import { spawn } from 'node:child_process'
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { runningIn, signalGroup, startTicksOf } from '../../jobs/keeper/process-group.ts'
+import { signalGroup } from '../../../base/signals.ts'
+import { runningIn, startTicksOf } from '../../jobs/keeper/process-group.ts'
 
 const POLL_MS = 20
 const IS_LINUX = process.platform === 'linux'

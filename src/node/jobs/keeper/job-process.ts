@@ -1,9 +1,9 @@
 import { type ChildProcess, spawn } from 'node:child_process'
 import type { Readable } from 'node:stream'
+import { signalGroup } from '../../../base/signals.ts'
 import type { JobEnd, JobStart } from './keeper-ipc.ts'
 import { STREAM, type Stream } from './output.ts'
 import { OutputLog } from './output-log.ts'
-import { signalGroup } from './process-group.ts'
 
 /** How long output is awaited from processes that left the group of an ended job. */
 const LINGER_MS = 500

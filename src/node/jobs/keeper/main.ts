@@ -7,10 +7,11 @@ import { PARENT } from '../../../base/child-process.ts'
 import { reportLimitsTo } from '../../../base/limits.ts'
 import { createLogger, type Logger } from '../../../base/log.ts'
 import { Port } from '../../../base/port.ts'
+import { signalGroup } from '../../../base/signals.ts'
 import type { JobUsage } from '../../../wire/job.ts'
 import { JobProcess } from './job-process.ts'
 import type { JobStart, KeeperSetup, ServedToKeeper } from './keeper-ipc.ts'
-import { GroupMeter, signalGroup } from './process-group.ts'
+import { GroupMeter } from './process-group.ts'
 
 const USAGE_MS = 500
 

@@ -1,4 +1,4 @@
-/** Signals and measures process groups. The figures come from `/proc/<pid>/stat` (proc(5)), so only Linux has them. */
+/** Measures process groups. The figures come from `/proc/<pid>/stat` (proc(5)), so only Linux has them. */
 import { readdirSync, readFileSync } from 'node:fs'
 import { pageBytes } from '../../../base/resources.ts'
 
@@ -15,15 +15,6 @@ export interface GroupUsage {
   /** Cores in use. */
   readonly cpu: number
   readonly memoryBytes: number
-}
-
-/** Sends a signal to a process and all that it started. False when none of those processes is left. */
-export function signalGroup(pid: number, signal: NodeJS.Signals | 0): boolean {
-  try {
-    return process.kill(-pid, signal)
-  } catch {
-    return false
-  }
 }
 
 /** The process groups of a session. A program such as `timeout` begins a group of its own. */
