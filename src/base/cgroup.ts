@@ -5,9 +5,8 @@
  * Sources: Linux, Documentation/admin-guide/cgroup-v2.rst, cgroup-v1/{memory,blkio-controller}.rst,
  * scheduler/sched-bwc.rst.
  */
-import { readFileSync } from 'node:fs'
 import { join, posix } from 'node:path'
-import { sizeIn } from './meminfo.ts'
+import { sizeIn, systemText } from './system-files.ts'
 
 interface CpuShare {
   readonly cores: number
@@ -64,7 +63,9 @@ export class Cgroup {
   /** What the sockets of this group have buffered. Version 1 does not count that towards the limit. */
   get socketBytes(): number {
     const group = this.#hierarchies.unified?.[0]
-    return sumOf(((group && text(join(group, 'memory.stat'))) ?? '').matchAll(/^sock (\d+)$/gm))
+    return sumOf(
+      ((group && systemText(join(group, 'memory.stat'))) ?? '').matchAll(/^sock (\d+)$/gm),
+    )
   }
 
   /** The smallest limit. Undefined when memory is not limited. */
@@ -89,7 +90,7 @@ export class Cgroup {
     const tightest = least(shares, ({ bytesMax, bytes }) => bytesMax - bytes)
     // The kernel swaps before it kills.
     const swapBytes = Math.min(
-      sizeIn(text(this.#meminfoFile), 'SwapFree') ?? 0,
+      sizeIn(systemText(this.#meminfoFile), 'SwapFree') ?? 0,
       ...unified.map(swapLeft2),
     )
     return tightest && { ...tightest, bytesMax: tightest.bytesMax + swapBytes }
@@ -101,17 +102,17 @@ export class Cgroup {
     const [group, file] = v1.has('memory')
       ? [v1.get('memory')?.[0], 'memory.oom_control']
       : [unified?.[0], 'memory.events']
-    const events = group && text(join(group, file))
+    const events = group && systemText(join(group, file))
     return sumOf((events ?? '').matchAll(/^oom_kill (\d+)$/gm))
   }
 
   /** Bytes that this group has read from and written to disks since its creation. Undefined: not counted. */
   get diskBytes(): number | undefined {
     const { unified, v1 } = this.#hierarchies
-    const stat = unified?.[0] === undefined ? undefined : text(join(unified[0], 'io.stat'))
+    const stat = unified?.[0] === undefined ? undefined : systemText(join(unified[0], 'io.stat'))
     if (stat !== undefined) return sumOf(stat.matchAll(/\b[rw]bytes=(\d+)/g))
     const group = v1.get('blkio')?.[0]
-    const served = group && text(join(group, 'blkio.throttle.io_service_bytes_recursive'))
+    const served = group && systemText(join(group, 'blkio.throttle.io_service_bytes_recursive'))
     return served === undefined ? undefined : sumOf(served.matchAll(/^Total (\d+)$/gm))
   }
 }
@@ -123,12 +124,12 @@ function share(cores: number | undefined, used: () => number | undefined): CpuSh
 }
 
 function quota2(group: string): number | undefined {
-  const [, quota, period] = /^(\d+) (\d+)/.exec(text(join(group, 'cpu.max')) ?? '') ?? []
+  const [, quota, period] = /^(\d+) (\d+)/.exec(systemText(join(group, 'cpu.max')) ?? '') ?? []
   return quota === undefined ? undefined : Number(quota) / Number(period)
 }
 
 function usedMs2(group: string): number | undefined {
-  const [, usec] = /^usage_usec (\d+)$/m.exec(text(join(group, 'cpu.stat')) ?? '') ?? []
+  const [, usec] = /^usage_usec (\d+)$/m.exec(systemText(join(group, 'cpu.stat')) ?? '') ?? []
   return usec === undefined ? undefined : Number(usec) / 1e3
 }
 
@@ -164,7 +165,7 @@ function memory1(group: string, meminfoFile: string): MemoryShare | undefined {
   const found = memory(group, limits, 'memory.usage_in_bytes', /^total_(?:in)?active_file (\d+)$/gm)
   if (!found) return undefined
   // Version 1 does not say how much of its kernel memory is cache. What exceeds the machine's unreclaimable part is.
-  const meminfo = text(meminfoFile)
+  const meminfo = systemText(meminfoFile)
   let cached = number(join(group, 'memory.kmem.usage_in_bytes')) ?? 0
   for (const name of ['SUnreclaim', 'PageTables', 'KernelStack'])
     cached -= sizeIn(meminfo, name) ?? 0
@@ -182,15 +183,15 @@ function memory(
   const used = number(join(group, usage))
   if (used === undefined) return undefined
   // Also the active part: a large store file fills all free memory with it.
-  const cached = sumOf((text(join(group, 'memory.stat')) ?? '').matchAll(caches))
+  const cached = sumOf((systemText(join(group, 'memory.stat')) ?? '').matchAll(caches))
   return { bytesMax, bytes: Math.max(0, used - cached) }
 }
 
 function hierarchiesOf(root: string): Hierarchies {
-  const mounts = (text(join(root, 'proc/self/mountinfo')) ?? '').split('\n').map(mountOf)
+  const mounts = (systemText(join(root, 'proc/self/mountinfo')) ?? '').split('\n').map(mountOf)
   const v1 = new Map<string, Groups>()
   let unified: Groups | undefined
-  for (const line of (text(join(root, 'proc/self/cgroup')) ?? '').split('\n')) {
+  for (const line of (systemText(join(root, 'proc/self/cgroup')) ?? '').split('\n')) {
     const [, id, controllers, path] = /^(\d+):([^:]*):(\/.*)$/.exec(line) ?? []
     if (path === undefined) continue
     const names = controllers!.split(',')
@@ -254,15 +255,7 @@ function sumOf(matches: Iterable<RegExpMatchArray>): number {
 
 /** Reads a file with a single number. Undefined for "max". */
 function number(file: string): number | undefined {
-  const found = text(file)?.trim()
+  const found = systemText(file)?.trim()
   const value = Number(found)
   return found === undefined || found === '' || !Number.isFinite(value) ? undefined : value
-}
-
-function text(file: string): string | undefined {
-  try {
-    return readFileSync(file, 'utf8')
-  } catch {
-    return undefined
-  }
 }

@@ -1,5 +1,5 @@
-import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { systemText } from '../../base/system-files.ts'
 import type { Clock } from '../../base/world.ts'
 import { CPU_STRETCH_MAX } from '../../placement/limits.ts'
 
@@ -69,13 +69,9 @@ export class CpuWait {
   }
 
   #times(pid: number): CpuTimes | undefined {
-    try {
-      const text = readFileSync(join(this.#root, `proc/${pid}/schedstat`), 'utf8')
-      const [run, wait] = text.split(' ').map(Number)
-      return run! >= 0 && wait! >= 0 ? { runMs: run! / 1e6, waitMs: wait! / 1e6 } : undefined
-    } catch {
-      // The process has ended, or the system does not count.
-      return undefined
-    }
+    // The process may have ended, or the system may not count.
+    const text = systemText(join(this.#root, `proc/${pid}/schedstat`))
+    const [run, wait] = text?.split(' ').map(Number) ?? []
+    return run! >= 0 && wait! >= 0 ? { runMs: run! / 1e6, waitMs: wait! / 1e6 } : undefined
   }
 }

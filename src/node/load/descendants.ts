@@ -1,12 +1,11 @@
-import { readdirSync, readFileSync } from 'node:fs'
-import { sizeIn } from '../../base/meminfo.ts'
+import { processIds, sizeIn, systemText } from '../../base/system-files.ts'
 
 /**
  * The memory, without file caches, of each process below this one: hosts, pools, jobs and whatever they have started.
  * It comes from Linux, because a process that allocates in a loop reports nothing.
  */
 export function descendantSizes(): Map<number, number> {
-  const all = processIds().map((pid) => ({ pid, status: statusOf(pid) }))
+  const all = processIds().map((pid) => ({ pid, status: systemText(`/proc/${pid}/status`) ?? '' }))
   const children = Map.groupBy(all, ({ status }) => Number(/^PPid:\s+(\d+)$/m.exec(status)?.[1]))
   const sizes = new Map([[process.pid, 0]])
   for (const parent of sizes.keys()) {
@@ -18,20 +17,4 @@ export function descendantSizes(): Map<number, number> {
   }
   sizes.delete(process.pid)
   return sizes
-}
-
-function processIds(): number[] {
-  try {
-    return readdirSync('/proc').map(Number).filter(Number.isInteger)
-  } catch {
-    return []
-  }
-}
-
-function statusOf(pid: number): string {
-  try {
-    return readFileSync(`/proc/${pid}/status`, 'latin1')
-  } catch {
-    return ''
-  }
 }

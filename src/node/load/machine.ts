@@ -1,8 +1,7 @@
-import { readFileSync } from 'node:fs'
 import { availableParallelism, totalmem } from 'node:os'
 import { join } from 'node:path'
 import { Cgroup, type MemoryShare } from '../../base/cgroup.ts'
-import { sizeIn } from '../../base/meminfo.ts'
+import { sizeIn, systemText } from '../../base/system-files.ts'
 import type { Clock } from '../../base/world.ts'
 
 const SECTOR_BYTES = 512
@@ -110,11 +109,7 @@ export class Machine {
   }
 
   #text(file: string): string | undefined {
-    try {
-      return readFileSync(join(this.#root, file), 'utf8')
-    } catch {
-      return undefined
-    }
+    return systemText(join(this.#root, file))
   }
 }
 

@@ -2,8 +2,9 @@
  * Tells this machine's connection tracking of connections that began elsewhere. A stateful firewall drops their packets if
  * it has an entry with old sequence numbers, and a strict one also if it has none.
  */
-import { readFileSync } from 'node:fs'
+
 import { isIPv6 } from 'node:net'
+import { systemText } from '../../../base/system-files.ts'
 import { systemError } from '../../../net/connection.ts'
 import { type Endpoints, familyOf, ipBytes, libc, RAW, withSocket } from './libc.ts'
 import { attribute, NETLINK, netlinkRequest } from './netlink.ts'
@@ -27,11 +28,7 @@ const ENOENT = 2
 
 /** Whether any rule of this machine tracks connections. Then it has entries, at least for the other fronts. */
 export function isTracking(): boolean {
-  try {
-    return Number(readFileSync('/proc/sys/net/netfilter/nf_conntrack_count', 'latin1')) > 0
-  } catch {
-    return false
-  }
+  return Number(systemText('/proc/sys/net/netfilter/nf_conntrack_count')) > 0
 }
 
 /** Whether `admit` works. A kernel may track connections and lack the module nf_conntrack_netlink. */

@@ -30,7 +30,7 @@ export function guardGroup(group: number): () => void {
 }
 
 export async function untilGone(group: number, signal?: AbortSignal): Promise<void> {
-  let running: string[] = []
+  let running: number[] = []
   while (signalGroup(group, 0) && !signal?.aborted) {
     // Only when the known processes have ended are all processes of the machine read.
     running = runningIn(group, running)

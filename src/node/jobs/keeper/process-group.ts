@@ -1,6 +1,8 @@
 /** Measures process groups. The figures come from `/proc/<pid>/stat` (proc(5)), so only Linux has them. */
-import { readdirSync, readFileSync } from 'node:fs'
+
+import { readFileSync } from 'node:fs'
 import { pageBytes } from '../../../base/resources.ts'
+import { processIds, systemText } from '../../../base/system-files.ts'
 
 /** `_SC_CLK_TCK`, which is the same for every Linux that Node runs on. */
 const TICKS_PER_SECOND = 100
@@ -66,7 +68,7 @@ export class GroupMeter {
  * The processes of the group that still run. Where nobody waits for orphans, as in a container without an init, ended
  * processes stay in their group for ever. A process whose first thread has ended looks like those, but has more threads.
  */
-export function runningIn(group: number, among = processIds()): string[] {
+export function runningIn(group: number, among = processIds()): number[] {
   return among.filter((pid) => {
     const fields = statOf(pid)
     return Number(fields[2]) === group && (fields[0] !== 'Z' || Number(fields[17]) > 1)
@@ -75,7 +77,7 @@ export function runningIn(group: number, among = processIds()): string[] {
 
 /** When the process began, in ticks since the boot. Undefined: there is no such process. */
 export function startTicksOf(pid: number): string | undefined {
-  return statOf(String(pid))[19]
+  return statOf(pid)[19]
 }
 
 function auxiliary(): Uint8Array {
@@ -86,20 +88,8 @@ function auxiliary(): Uint8Array {
   }
 }
 
-function processIds(): string[] {
-  try {
-    return readdirSync('/proc').filter((name) => /^\d+$/.test(name))
-  } catch {
-    return []
-  }
-}
-
 /** The fields after the name, which may contain spaces and parentheses. The first is the state. */
-function statOf(pid: string): string[] {
-  try {
-    const text = readFileSync(`/proc/${pid}/stat`, 'latin1')
-    return text.slice(text.lastIndexOf(')') + 2).split(' ')
-  } catch {
-    return []
-  }
+function statOf(pid: number): string[] {
+  const text = systemText(`/proc/${pid}/stat`)
+  return text?.slice(text.lastIndexOf(')') + 2).split(' ') ?? []
 }
