@@ -1,5 +1,6 @@
 import type { IncomingMessage } from 'node:http'
 import { AriesError } from '../base/errors.ts'
+import { parseJson } from '../base/json.ts'
 import { limitError } from '../base/limits.ts'
 import { ChunkList } from './http1/body-reader.ts'
 
@@ -31,11 +32,7 @@ export function readBody(request: IncomingMessage, bytesMax: number): Promise<st
 
 /** Parses a JSON object. Throws `ARIES_E_BAD_REQUEST` on anything else. */
 export function parseJsonObject(text: string): object {
-  try {
-    const value: unknown = JSON.parse(text)
-    if (typeof value === 'object' && value !== null && !Array.isArray(value)) return value
-  } catch {
-    // Falls through: invalid JSON gets the same error as JSON that is not an object.
-  }
+  const value = parseJson(text)
+  if (typeof value === 'object' && value !== null && !Array.isArray(value)) return value
   throw new AriesError('ARIES_E_BAD_REQUEST', 'the request body is not a JSON object')
 }

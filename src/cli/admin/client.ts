@@ -13,6 +13,7 @@ import {
 import { absentFrom, PARTIAL_HEADER, partialWarning } from '../../admin/partial.ts'
 import { adminAddressOf, harmless } from '../../admin/text.ts'
 import { AriesError, fromBody } from '../../base/errors.ts'
+import { parseJson } from '../../base/json.ts'
 import { adminTokens } from '../../base/keys.ts'
 import { Agent } from '../../base/undici.ts'
 import { adminConnector, UNKNOWN_KEY } from '../../wire/admin-connector.ts'
@@ -288,14 +289,6 @@ async function using<T>(client: AdminClient, ask: (client: AdminClient) => Promi
     return await ask(client)
   } finally {
     await client.close()
-  }
-}
-
-function parseJson(text: string): unknown {
-  try {
-    return JSON.parse(text)
-  } catch {
-    return undefined
   }
 }
 

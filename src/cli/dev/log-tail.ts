@@ -1,10 +1,12 @@
 /** Follows the logs of the child processes. Reports the output of authors' code, and shortened warnings of Aries. */
+
 import { closeSync, openSync, readSync, statSync } from 'node:fs'
 import { relative } from 'node:path'
 import { StringDecoder } from 'node:string_decoder'
 import { fileURLToPath } from 'node:url'
 import { stripVTControlCharacters } from 'node:util'
 import { harmless } from '../../admin/text.ts'
+import { parseJson } from '../../base/json.ts'
 
 const POLL_MS = 200
 const CHUNK_BYTES = 64 * 1024
@@ -94,13 +96,9 @@ export class LogTail {
 
 /** Parses a log entry of Aries. Returns undefined for output of authors' code, which may be JSON, too. */
 function logOf(line: string): LogLine | undefined {
-  try {
-    const log = JSON.parse(line) as Partial<LogLine> | null
-    const isOwn = typeof log?.role === 'string' && typeof log.id === 'string'
-    return isOwn && typeof log.level === 'string' ? (log as LogLine) : undefined
-  } catch {
-    return undefined
-  }
+  const log = parseJson(line) as Partial<LogLine> | null | undefined
+  const isOwn = typeof log?.role === 'string' && typeof log.id === 'string'
+  return isOwn && typeof log.level === 'string' ? (log as LogLine) : undefined
 }
 
 function printable(line: string): string {

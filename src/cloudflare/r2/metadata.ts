@@ -1,4 +1,5 @@
 /** Converts the metadata of R2 objects to headers of S3 and back. */
+import { parseJson } from '../../base/json.ts'
 import { toDate, toOptions, toText } from '../http/arguments.ts'
 import { encodedWord, textOfBytes, textOfWords } from './header-text.ts'
 import type { Fields } from './store.ts'
@@ -146,11 +147,7 @@ function httpIn(field: (name: string) => string | undefined): HttpMetadata {
 
 /** Another program may use the same name for other metadata. */
 function restIn(text = '{}'): Texts {
-  try {
-    return Object(JSON.parse(textOfWords(text))) as Texts
-  } catch {
-    return {}
-  }
+  return Object(parseJson(textOfWords(text))) as Texts
 }
 
 /** Multiple spaces are excluded, because signatures of S3 collapse them, and `=?`, because S3 decodes what follows. */

@@ -1,6 +1,7 @@
 /** The shared state of a domain's certificate: a note in the store, changed by compare-and-set. */
 
 import { type Certificate, certificateOf } from '../../base/certificate.ts'
+import { parseJson } from '../../base/json.ts'
 import type { KnownMember } from '../../gossip/types.ts'
 import type { Challenge, ChallengeType } from './challenge.ts'
 
@@ -56,11 +57,7 @@ const SHORT_LIVED = { validityMs: 10 * 86_400_000, renewalPart: 1 / 2 }
 
 /** A damaged note counts as an empty one. */
 export function parseNote(text: string | undefined): DomainNote {
-  try {
-    return Object(JSON.parse(text ?? '{}')) as DomainNote
-  } catch {
-    return {}
-  }
+  return Object(parseJson(text ?? '{}')) as DomainNote
 }
 
 /** The certificate in the note. Undefined: there is none, or it cannot be used. */

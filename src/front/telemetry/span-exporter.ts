@@ -1,4 +1,5 @@
 import type { RequestDetail } from '../../admin/request-detail.ts'
+import { parseJson } from '../../base/json.ts'
 import { LateAgent } from '../../base/late-agent.ts'
 import { addLimitCount } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
@@ -162,12 +163,10 @@ export class SpanExporter {
 
   /** Reads an `ExportTraceServiceResponse`. A collector may accept some spans and reject others. */
   #rejected(text: string): number {
-    let partial: { rejectedSpans?: string | number; errorMessage?: string } | undefined
-    try {
-      partial = JSON.parse(text)?.partialSuccess
-    } catch {
-      // Some collectors respond with an empty body or plain text.
-    }
+    // Some collectors respond with an empty body or plain text.
+    const partial: { rejectedSpans?: string | number; errorMessage?: string } | undefined = Object(
+      parseJson(text),
+    ).partialSuccess
     const rejected = Number(partial?.rejectedSpans ?? 0)
     if (!(rejected > 0)) return 0
     this.#deps.log.warn(

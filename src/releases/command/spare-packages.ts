@@ -3,8 +3,10 @@
  * two large tools. Such a package still travels if any file that travels may load it, because npm lets code import a
  * package that it has not declared.
  */
+
 import { existsSync, readFileSync, realpathSync, statSync } from 'node:fs'
 import { basename, dirname, join, relative, sep } from 'node:path'
+import { parseJson } from '../../base/json.ts'
 import { decodeText } from '../../base/text.ts'
 import { isOwn, isWithin, type ProjectSettings } from './project-settings.ts'
 
@@ -202,9 +204,5 @@ function packageJsonIn(folder: string): PackageJson {
 }
 
 function parsed(text: string): PackageJson {
-  try {
-    return Object(JSON.parse(text)) as PackageJson
-  } catch {
-    return {}
-  }
+  return Object(parseJson(text)) as PackageJson
 }

@@ -1,8 +1,10 @@
 /** The list of what a release contains. The hash of its text is the name of the release. */
+
 import { hash } from 'node:crypto'
 import { closeSync, openSync, readSync } from 'node:fs'
 import { join, posix } from 'node:path'
 import { AriesError } from '../../base/errors.ts'
+import { parseJson } from '../../base/json.ts'
 
 export const LIMITS = {
   entries: 200_000,
@@ -81,12 +83,7 @@ export function checkLimits(entries: number, bytes: number): void {
 export function parseManifest(text: Buffer, name: string): Manifest {
   if (nameOf(text) !== name)
     refuse(`the release is damaged: its list of files does not have the hash ${name}`)
-  let manifest: Manifest | undefined
-  try {
-    manifest = JSON.parse(text.toString()) as Manifest
-  } catch {
-    // It is refused below.
-  }
+  const manifest = parseJson(text.toString()) as Manifest | undefined
   if (!manifest || !Array.isArray(manifest.entries))
     refuse('the release is damaged: the list of files is malformed')
   const kinds = new Map<string, string>([['.', 'folder']])
