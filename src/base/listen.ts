@@ -1,23 +1,17 @@
+import { once } from 'node:events'
 import type { Server as HttpServer } from 'node:http'
 import { type AddressInfo, connect, type ListenOptions, type Server } from 'node:net'
 import { type Address, formatAddress } from './address.ts'
 import { AriesError } from './errors.ts'
 
 /** Starts to listen. Rejects with `ARIES_E_PORT_IN_USE`, which names the address and its purpose. */
-export function listenOn(
+export async function listenOn(
   server: Server,
   options: ListenOptions & { readonly host: string; readonly port: number },
   purpose: string,
 ): Promise<void> {
-  return new Promise((resolve, reject) => {
-    const failed = (error: NodeJS.ErrnoException): void => {
-      reject(listenError(error, formatAddress(options.host, options.port), purpose))
-    }
-    server.once('error', failed)
-    server.listen(options, () => {
-      server.off('error', failed)
-      resolve()
-    })
+  await once(server.listen(options), 'listening').catch((error: NodeJS.ErrnoException) => {
+    throw listenError(error, formatAddress(options.host, options.port), purpose)
   })
 }
 

@@ -9,7 +9,7 @@ import { formatWorkerId, type WorkerId } from '../base/identity.ts'
 import { type MemberCredentials, Tokens } from '../base/keys.ts'
 import type { Logger } from '../base/log.ts'
 import type { Port } from '../base/port.ts'
-import type { Clock } from '../base/world.ts'
+import { type Clock, sleep } from '../base/world.ts'
 import { longestTurnMs } from '../config/classes.ts'
 import { nodeTransport } from '../net/node-transport.ts'
 import type { Store } from '../store/store.ts'
@@ -624,15 +624,9 @@ export class Host {
   }
 
   /** Resolves when no request is running or waiting. */
-  #idle(): Promise<void> {
-    return new Promise((resolve) => {
-      const check = (): void => {
-        const isBusy = this.#server.inFlight + this.#forwarder.inFlight + this.#tasks.runs.count > 0
-        if (!isBusy) resolve()
-        else this.#deps.clock.after(SWEEP_INTERVAL_MS_MIN, check)
-      }
-      check()
-    })
+  async #idle(): Promise<void> {
+    while (this.#server.inFlight + this.#forwarder.inFlight + this.#tasks.runs.count > 0)
+      await sleep(this.#deps.clock, SWEEP_INTERVAL_MS_MIN)
   }
 
   #every(intervalMs: () => number, run: () => void): void {

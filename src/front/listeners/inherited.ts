@@ -1,4 +1,5 @@
 /** Listening sockets that a front inherits from the process that it replaces. */
+import { once } from 'node:events'
 import type { Server } from 'node:net'
 
 /** Connections may wait in its queue. */
@@ -11,12 +12,7 @@ export interface ListeningSocket {
 }
 
 /** Accepts the clients of the listening socket `fd`. */
-export function listenAt(server: Server, fd: number): Promise<Server> {
-  return new Promise((resolve, reject) => {
-    server.once('error', reject)
-    server.listen({ fd }, () => {
-      server.off('error', reject)
-      resolve(server)
-    })
-  })
+export async function listenAt(server: Server, fd: number): Promise<Server> {
+  await once(server.listen({ fd }), 'listening')
+  return server
 }

@@ -3,6 +3,7 @@
  * find the old socket until the new one listens, the file of a dead process is replaced, and
  * closing the old server does not remove the new file.
  */
+import { once } from 'node:events'
 import { chmodSync, lstatSync, renameSync, statSync, unlinkSync } from 'node:fs'
 import { connect, type Server } from 'node:net'
 import { threadId } from 'node:worker_threads'
@@ -37,26 +38,17 @@ function answers(path: string): Promise<boolean> {
 }
 
 /** Listens with the permissions `mode`, or throws `ARIES_E_CONFIG`. */
-export function listenAtPath(server: Server, path: string, mode: number): Promise<void> {
+export async function listenAtPath(server: Server, path: string, mode: number): Promise<void> {
   const temporary = `${path}.${process.pid}.${threadId}`
-  return new Promise((resolve, reject) => {
-    const failed = (error: Error): void => {
-      const why = `cannot listen on unix:${path} (listener): ${error.message}`
-      reject(new AriesError('ARIES_E_CONFIG', why, { cause: error }))
-    }
-    server.once('error', failed)
-    server.listen({ path: temporary }, () => {
-      server.off('error', failed)
-      try {
-        chmodSync(temporary, mode)
-        renameSync(temporary, path)
-        resolve()
-      } catch (thrown) {
-        server.close()
-        failed(thrown as Error)
-      }
-    })
-  })
+  try {
+    await once(server.listen({ path: temporary }), 'listening')
+    chmodSync(temporary, mode)
+    renameSync(temporary, path)
+  } catch (error) {
+    if (server.listening) server.close()
+    const why = `cannot listen on unix:${path} (listener): ${(error as Error).message}`
+    throw new AriesError('ARIES_E_CONFIG', why, { cause: error })
+  }
 }
 
 export function inodeOf(path: string): number | undefined {
