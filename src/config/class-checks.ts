@@ -1,7 +1,7 @@
 /** Validates `classes` and `resources`: options that exclude each other, and references to names. */
 
 import type { z } from 'zod'
-import { parseWorkerId } from '../base/identity.ts'
+import { isWorkerName } from '../base/identity.ts'
 import { suggest } from '../base/suggest.ts'
 import type { ConfigDocument } from './document.ts'
 import { classSchema, type Near } from './schema/classes.ts'
@@ -82,7 +82,7 @@ function nearProblem(
   }
   if ('worker' in near) {
     const [className = ''] = near.worker.split('/')
-    if (!isWorker(near.worker)) return 'must be <class>/<key>, the key percent-encoded'
+    if (!isWorkerName(near.worker)) return 'must be <class>/<key>, the key percent-encoded'
     if (/\/[:{*]/.test(near.worker)) {
       return `refers to one worker, so placeholders are not replaced here; for the worker with the same key write \`near: { class: ${className} }\``
     }
@@ -120,13 +120,4 @@ function hint(name: string, known: Iterable<string>, what: string): string {
   if (meant) return `did you mean \`${meant}\`?`
   if (all.length === 0) return what === 'worker' ? 'no route has a worker' : `there is no ${what}`
   return `there are ${all.map((each) => `\`${each}\``).join(', ')}`
-}
-
-function isWorker(text: string): boolean {
-  try {
-    parseWorkerId(text)
-    return true
-  } catch {
-    return false
-  }
 }

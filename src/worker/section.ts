@@ -57,7 +57,8 @@ addExtension({
     new Float16Array(buffer, byteOffset, length),
 })
 
-const ERRORS: Readonly<Record<string, ErrorConstructor>> = {
+/** Built-in error classes by name. */
+export const ERRORS: Readonly<Record<string, ErrorConstructor>> = {
   // Without a prototype, so that `constructor` is not found.
   __proto__: null as never,
   EvalError,

@@ -1,18 +1,8 @@
 /** Converts errors of calls to those of Cloudflare's runtime. */
+
 import type { ErrorCode } from '../../base/errors.ts'
 import { CallError } from '../../worker/call-error.ts'
-
-/** Built-in error classes by name. */
-export const ERRORS: Readonly<Record<string, ErrorConstructor>> = {
-  // Without a prototype, so that `constructor` is not found.
-  __proto__: null as never,
-  EvalError,
-  RangeError,
-  ReferenceError,
-  SyntaxError,
-  TypeError,
-  URIError,
-}
+import { ERRORS } from '../../worker/section.ts'
 
 /** Errors after which a call may be repeated. After some of them, it may have run already. */
 const RETRYABLE: ReadonlySet<ErrorCode> = new Set<ErrorCode>([

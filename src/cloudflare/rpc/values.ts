@@ -1,6 +1,6 @@
 /** Serializes arguments and results. Functions, streams and the like become placeholders, and then stubs. */
 import { types } from 'node:util'
-import { ERRORS } from './errors.ts'
+import { ERRORS } from '../../worker/section.ts'
 import { isOpenTo, type ReachableObject, RpcTarget } from './members.ts'
 import { dispose, disposeSafely, type Remote, ServiceStub, Stub, stubOf } from './stub.ts'
 import { targetOf } from './stub-target.ts'

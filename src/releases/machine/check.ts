@@ -122,7 +122,6 @@ async function examine(check: Check): Promise<Checked> {
     rollout: 'parallel' as const,
     beforeProblem: role === 'node' ? await beforeProblemOf(config) : undefined,
     withheldVariables: withheldVariablesOf(config),
-    hasBefore: config.push.before !== undefined,
     hasCheck: config.push.check !== undefined,
     checkTimeoutMs: config.push.checkTimeoutMs,
   }

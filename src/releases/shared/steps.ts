@@ -96,8 +96,7 @@ export interface Findings {
   readonly beforeProblem?: string | undefined
   /** The names of the secret variables that `push.before` does not get. */
   readonly withheldVariables?: readonly string[]
-  /** Whether the release has `push.before`, and `push.check`. */
-  readonly hasBefore?: boolean
+  /** Whether the release has `push.check`. */
   readonly hasCheck?: boolean
   /** `push.checkTimeoutMs`, which may come from a variable of the members. */
   readonly checkTimeoutMs?: number
