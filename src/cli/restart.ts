@@ -8,16 +8,16 @@ import { delayText, waitText } from '../admin/waits.ts'
 import { AriesError, toAriesError } from '../base/errors.ts'
 import { VERSION } from '../base/version.ts'
 import type { NodeStatusInfo } from '../wire/rpc.ts'
-import { type AdminClient, withMember } from './admin/client.ts'
+import { type AdminClient, changing, withMember } from './admin/client.ts'
 import { localKeys, localOrMemberKeys } from './admin/cluster-keys.ts'
 import { withDeadline } from './admin/deadline.ts'
 import { nodesInOrder } from './admin/node-order.ts'
-import { printReports } from './admin/reports.ts'
+import { watchResponses } from './admin/running-work.ts'
 import { drainFront, sharingFronts, undrainFront } from './front-commands.ts'
 import { releasesCode } from './members/releases.ts'
 import { downText, drainNode, undoDrain } from './node-commands.ts'
 import type { FinishOptions } from './terminal/options.ts'
-import { remark } from './terminal/output.ts'
+import { EXIT, ignoreClosedOutput, print, printJson, remark } from './terminal/output.ts'
 import { withProgress } from './terminal/progress.ts'
 import { runCancellable } from './terminal/signals.ts'
 
@@ -102,14 +102,29 @@ export function restart(named: readonly string[], options: FinishOptions): Promi
   return runCancellable(
     'cancelled: the current node stays in use, and no other node restarts',
     (cancelSignal) =>
-      withDeadline(options, { isAddressed }, () =>
-        printReports(
-          options,
-          (client) => restartAll(client, options.admin, named, cancelSignal),
-          reportText,
-        ),
-      ),
+      withDeadline(options, { isAddressed }, () => restartAndReport(named, options, cancelSignal)),
   )
+}
+
+/** Prints each report as it arrives, or with `--json` all at the end. Resolves with the exit code. */
+async function restartAndReport(
+  named: readonly string[],
+  options: FinishOptions,
+  cancelSignal: AbortSignal,
+): Promise<number> {
+  ignoreClosedOutput()
+  const reports = await changing(options, async (client) => {
+    const done: RestartReport[] = []
+    const remarkOnResponses = await watchResponses(client)
+    for await (const report of restartAll(client, options.admin, named, cancelSignal)) {
+      if (!options.json) print(reportText(report))
+      done.push(report)
+    }
+    await remarkOnResponses()
+    return done
+  })
+  if (options.json) printJson(reports)
+  return reports.some(({ failure }) => failure !== null) ? EXIT.failed : EXIT.ok
 }
 
 async function* restartAll(
