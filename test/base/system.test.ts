@@ -37,7 +37,8 @@ t.test('a port that only root may use', async (t) => {
   const server = createServer()
   // Root can run tests, too, so the refusal of the system is played.
   server.listen = () => {
-    server.emit('error', Object.assign(new Error('listen EACCES'), { code: 'EACCES' }))
+    const error = Object.assign(new Error('listen EACCES'), { code: 'EACCES' })
+    process.nextTick(() => server.emit('error', error))
     return server
   }
   await t.rejects(listenOn(server, { host: '127.0.0.1', port: 80 }, 'listener'), {
