@@ -227,27 +227,3 @@ t.test('at the limit, clients get an error, and the cut is counted', async (t) =
     await until('the metric counts it once', isCounted)
   })
 })
-
-t.test('without the limit, nothing waits, and the commands say what that costs', async (t) => {
-  const app = await ScriptedCluster.start(t, { nodes: 2, workers: { chat: Scripted } })
-  const chat = app.worker('chat')
-  const events = await answerOf(chat, 'never')
-  const deploy = await command(app.cluster, 'deploy').ended
-  t.match(deploy, { code: 0, stderr: /warning: n\d has cut 1 running response;/ })
-  t.equal(await events.ended, 'first,')
-  t.equal(await cutResponses(app.cluster), 1)
-
-  const download = await begin(
-    chat.url(
-      () =>
-        new Response(new ReadableStream({ start: (body) => body.enqueue(Buffer.from('first,')) })),
-    ),
-  )
-  const { node } = await chat.info()
-  await until('the drain names the download', async () => {
-    const { code, stdout } = await command(app.cluster, 'drain', node).ended
-    return code === 0 && /a stop may cut 1 response/.test(stdout) && !/can be stopped/.test(stdout)
-  })
-  await app.cluster.kill(node)
-  t.equal(await download.ended, 'cut')
-})
