@@ -61,6 +61,8 @@ export class Participant {
   #reached: Stage | undefined
   #failure: AriesError | undefined
   #isCancelled = false
+  /** A further deploy has cancelled this one. */
+  isReplaced = false
   /** All workers that can return to the old code have done so. */
   #isBack = false
   #result: DeployReport | undefined
@@ -242,8 +244,8 @@ export class Participant {
     const { generation, moves, fingerprint, oldFingerprint } = rollout
     const copies = isAccepted ? rollout.commands.copyCount : undefined
     const { reason = 'the other nodes have gone on without this node' } = this.info.finding ?? {}
-    const why =
-      this.#failure?.message ?? (reason === CANCELLED ? 'the deploy was cancelled' : reason)
+    const cancelled = this.isReplaced ? 'another deploy has begun' : 'the deploy was cancelled'
+    const why = this.#failure?.message ?? (reason === CANCELLED ? cancelled : reason)
     return {
       node: this.#init.node,
       generation,

@@ -146,7 +146,10 @@ export class Runs {
   #mustWait(): boolean {
     if (!this.isBusy && !this.#leader) return false
     const { info } = this.#participant!
-    if (!isTrial(info) && info.waitsFor === RESPONSES) this.cancel()
+    if (!isTrial(info) && info.waitsFor === RESPONSES) {
+      this.#participant!.isReplaced = true
+      this.cancel()
+    }
     return true
   }
 

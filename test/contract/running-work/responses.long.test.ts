@@ -116,7 +116,10 @@ t.test('with the default time limit', async (t) => {
     await until('the second deploy waits', async () =>
       WAITS.test((await cluster.get('/api/status')).flatMap(({ notes }) => notes).join()),
     )
-    t.match(await command(cluster, 'deploy', '--cancel').ended, { code: 0, stdout: /stops its/ })
+    t.match(await command(cluster, 'deploy', '--cancel').ended, {
+      code: 0,
+      stdout: /stays on the old code/,
+    })
     t.match(await second.ended, { code: 1, stdout: /the deploy was cancelled/ })
 
     const drain = command(cluster, 'drain', node)
