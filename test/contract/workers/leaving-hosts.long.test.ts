@@ -55,7 +55,8 @@ async function leaveBehind(begin: (worker: RemoteWorker) => Promise<Response>) {
   const response = await begin(worker)
   app.open(worker.key)
   await early.text()
-  t.match(await move.ended, { code: 0 })
+  const { code, stderr } = await move.ended
+  if (code !== 0) throw new Error(stderr)
   return { response, pid }
 }
 
