@@ -69,6 +69,27 @@ await t.test('a release whose copy does not start disturbs nobody', async (t) =>
   t.same(await stop(), ['v2'])
 })
 
+await t.test(
+  'without a trial, a `stop-first` copy that does not start stops one node',
+  async (t) => {
+    t.teardown(() => configure())
+    const before = (await shop.settled(2)).map(({ pid }) => pid)
+    const stop = shop.post()
+    shop.configure({
+      routes: [{ path: '/*', backend: 'web' }],
+      backends: { web: { command: 'node server.js', lifecycle: 'stop-first' } },
+    })
+    shop.code('unfit', { before: `throw new Error('no such table')` })
+    t.match(await fleet.aries('push', '--trial', '0', '--yes'), {
+      code: 1,
+      stderr: /no such table/,
+    })
+    const kept = (await shop.settled(2)).filter(({ pid }) => before.includes(pid))
+    t.equal(kept.length, 1, 'the copy of the other node has served all along')
+    t.same(await stop(), ['v2'])
+  },
+)
+
 await t.test('a trial undoes copies that answer with 500', async (t) => {
   const stop = shop.post()
   shop.code('bad', { status: 500 })
