@@ -536,7 +536,7 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
   deploy: operation({
     http: 'POST /api/nodes/{id}/deploy',
     place: 'named-node',
-    does: 'Deploys the code that is on the disk of this node alone, without a trial. Responds when the new code is accepted or undone. With `"skipsWait":true`, the `pace` of `/trial` is `prompt`; with `"isUrgent":true`, it is `urgent`, or `forced` if you add `"isForced":true`.',
+    does: 'Deploys the code that is on the disk of this node alone, without a trial. Responds when the new code is accepted or undone. With `"skipsWait":true`, the `pace` of `/trial` is `prompt`; with `"isUrgent":true`, it is `urgent`. `isForced` is as there.',
     answers: answer<DeployReport>(
       'The number of workers moved to the new process, and the reason if the deploy stopped.',
     ),
@@ -562,12 +562,12 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
   starttrial: operation({
     http: 'POST /api/nodes/{id}/trial',
     place: 'named-node',
-    does: 'Starts a deploy of the code on disk, on this node and the nodes listed in `nodes`, with a trial of `durationMs`. Responds at once. With `"durationMs":0`, there is no trial, and `pace` says how much the deploy waits for the running code. `patient`, the default: moves wait for running responses. `prompt`: they do not. `urgent`: the turns of a class that hangs are aborted, too, and an old host process that is blocked or does not let its workers go is ended. `forced`: all running turns get 5 s, and a node that fails or lags is left behind. With `"goesBack":true`, tasks get the code before workers.',
+    does: 'Starts a deploy of the code on disk, on this node and the nodes listed in `nodes`, with a trial of `durationMs`. Responds at once. With `"durationMs":0`, there is no trial, and `pace` says how much the deploy waits for the running code. `patient`, the default: moves wait for running responses. `prompt`: they do not. `urgent`: the turns of a class that hangs are aborted, too, and an old host process that is blocked or does not let its workers go is ended. With `"isForced":true`, a node that fails or lags is left behind, and in an urgent deploy all running turns get 5 s. With `"goesBack":true`, tasks get the code before workers.',
     answers: answer<TrialInfo>('The deploy. `/api/trials` shows how it goes on.'),
     body: '{"nodes":["n1","n2"],"durationMs":60000}',
     errors: [...onNode, 'ARIES_E_TRIAL_RUNS'],
     params: ({
-      body: { nodes, durationMs, generation = 0, pace = 'patient', goesBack },
+      body: { nodes, durationMs, generation = 0, pace = 'patient', isForced, goesBack },
       knownNode,
     }): Plan => ({
       nodes: Array.isArray(nodes)
@@ -581,6 +581,8 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
       pace:
         PACES.find((each) => each === pace && (durationMs === 0 || each === 'patient')) ??
         refuse(`pace must be one of ${PACES.join(', ')}, and patient with a trial`),
+      ...(isForced === true &&
+        (durationMs === 0 ? { isForced } : refuse('isForced needs "durationMs":0'))),
       ...(goesBack === true &&
         (durationMs === 0 ? { goesBack } : refuse('goesBack needs "durationMs":0'))),
       generation: wholeNumberOf(generation, 'generation must be a whole number: {"generation":2}'),

@@ -93,8 +93,8 @@ const FUNCTIONS: NodeFunctions = {
         'ARIES_E_BAD_REQUEST',
         'in a request to deploy, the field generation must be an integer',
       )
-    const urgent = isForced ? 'forced' : 'urgent'
-    return runs.deploy({ generation, pace: isUrgent ? urgent : skipsWait ? 'prompt' : 'patient' })
+    const pace = isUrgent ? 'urgent' : skipsWait ? 'prompt' : 'patient'
+    return runs.deploy({ generation, pace, isForced: isForced === true })
   },
   forcedeploy: async ({ runs }) => {
     runs.force()

@@ -116,6 +116,7 @@ export interface Tally extends TurnTotals {
 /** In their order. A run ends with `undone` or with `accepted`. See `node/deploy/plan.ts`. */
 export const STAGES = [
   'starting',
+  'copies-first',
   'tasks-first',
   'share',
   'workers',
@@ -139,6 +140,7 @@ export function isUndoing(stage: Stage): boolean {
 
 export const STAGE_TEXTS: Readonly<Record<Stage, string>> = {
   starting: 'the new processes are starting',
+  'copies-first': 'the new copies take the place of the old copies before a state is migrated',
   'tasks-first': 'the tasks get the new code before the workers',
   share: 'a twentieth of the workers runs the new code',
   workers: 'all workers run the new code',
@@ -189,10 +191,10 @@ export interface StayingWorkers {
   readonly names: readonly string[]
 }
 
-export const PACES = ['patient', 'prompt', 'urgent', 'forced'] as const
+export const PACES = ['patient', 'prompt', 'urgent'] as const
 /**
  * How much a run waits for the running code. `patient`: moves wait for running responses. `prompt`: they do not. `urgent`: the
- * turns of classes that hang are aborted, too. `forced`: so are all slow turns, and nodes that fail or lag are left behind.
+ * turns of classes that hang are aborted, too.
  */
 export type Pace = (typeof PACES)[number]
 
@@ -204,6 +206,8 @@ export interface Plan {
   readonly durationMs: number
   /** Absent while a running node of 0.9.0 leads. */
   readonly pace?: Pace
+  /** Nodes that fail or lag are left behind. An urgent run also aborts all slow turns. */
+  readonly isForced?: boolean
   /** The code is older than the running code. */
   readonly goesBack?: boolean
 }
@@ -251,6 +255,8 @@ export interface TrialInfo extends Plan {
   readonly comparisons: readonly Comparison[]
   /** Why the new code is undone. */
   readonly finding?: Finding
+  /** The stage in which the undo has begun. */
+  readonly undoneIn?: Stage
   /** A push has migrated more than the first share, so its release is accepted, and the trial cannot undo it. */
   readonly isFinal?: boolean
   /** Why the new code would have been undone after that. */

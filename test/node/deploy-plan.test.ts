@@ -2,6 +2,7 @@
 import t from 'tap'
 import { Course } from '../../src/node/deploy/course.ts'
 import { fromOldNode } from '../../src/node/deploy/old-nodes.ts'
+import { heldNodes } from '../../src/node/deploy/plan.ts'
 import {
   EMPTY_REPORT,
   type NodeReport,
@@ -100,12 +101,31 @@ t.test(
   },
 )
 
+t.test('a command that stops first has to start before a state is migrated', async (t) => {
+  const commands = [{ name: 'web', copies: 1, isAdded: false, stopsFirst: true }]
+  const release = { ...ROOMS, commands, oneWay: ['room'] }
+  for (const durationMs of [0, 1_000]) {
+    t.match(run({ durationMs }, release).steps, 'copies-first n1, copies-first n2 n3, share')
+    t.match(
+      run({ durationMs }, release, failsAt('n1', 'copies-first')).steps,
+      'copies-first n1, undoing',
+    )
+  }
+})
+
+t.test('a new leader lets no node go on before all have reported', async (t) => {
+  t.same(
+    heldNodes({ nodes, lostNodes: [], durationMs: 0, stage: 'tasks' } as never, new Map()),
+    nodes,
+  )
+})
+
 t.test('no worker moves before a node has tried all stored states', async (t) => {
   t.equal(run({}, { ...ROOMS, ownStatesOnly: true }).steps, 'starting')
 })
 
 t.test('a forced run leaves a node behind that fails or lags, but not all nodes', async (t) => {
-  const forced = (script: Script) => run({ pace: 'forced' }, ROOMS, script)
+  const forced = (script: Script) => run({ pace: 'urgent', isForced: true }, ROOMS, script)
   t.match(forced(failsAt('n2', 'starting')), {
     stage: 'accepted',
     leftBehind: [{ id: 'n2', why: 'n2 fails' }],

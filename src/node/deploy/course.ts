@@ -72,7 +72,7 @@ export class Course {
       ...(onlyCommands && { onlyCommands }),
     }
     this.#followOthers()
-    if (this.#info.pace === 'forced') this.#leaveBehind()
+    if (this.#info.isForced) this.#leaveBehind()
     const isReached = this.#present.every((report) => hasReached(report?.reached, this.#info.stage))
     // Tasks can be deployed while the store is away, but not judged.
     const needsStore = isTrial(this.#info) || !isReached
@@ -240,7 +240,13 @@ export class Course {
 
   #undo(finding: Finding): void {
     const { waitsFor: _, migrated, ...info } = this.#info
-    this.#info = { ...info, finding, leftMs: 0, migrated: this.#hasServed ? migrated : [] }
+    this.#info = {
+      ...info,
+      finding,
+      undoneIn: info.stage,
+      leftMs: 0,
+      migrated: this.#hasServed ? migrated : [],
+    }
     this.#enter(hasNewTasks(info, info.stage) ? 'undoing-tasks' : 'undoing')
   }
 

@@ -1,4 +1,4 @@
-/** What a running node of 0.9.0 speaks in a run. It knows a command as a task with a prefix, and has no stage `tasks-first`. */
+/** What a running node of 0.9.0 speaks in a run. It knows a command as a task with a prefix, and lacks two stages. */
 import { commandIn, commandUrl } from '../../config/command-line.ts'
 import type { NodeReport, ReleaseFacts, Stage, Tally, TrialOrder } from '../../wire/trial.ts'
 
@@ -21,8 +21,9 @@ export function fromOldNode(report: NodeReport, stage: Stage): NodeReport {
     stopsFirst: stoppingFirst.includes(url),
   }))
   const release = { ...facts, tasks: tasks.filter((name) => !commandIn(name)), commands }
-  // Its tasks follow when the code is accepted.
-  return { ...report, tallies, release, ...(stage === 'tasks-first' && { reached: stage }) }
+  // Its tasks and copies follow in a later stage.
+  const isUnknown = stage === 'tasks-first' || stage === 'copies-first'
+  return { ...report, tallies, release, ...(isUnknown && { reached: stage }) }
 }
 
 function withKind(tally: Tally): Tally {

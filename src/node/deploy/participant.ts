@@ -183,7 +183,7 @@ export class Participant {
     const codes = new TwoCodes(this.#deps, { plan: this.info, rollout, config, announce })
     this.codes = codes
     rollout.isCancelled = this.#isCancelled
-    rollout.isForced = this.info.pace === 'forced'
+    rollout.isForced = isUrgent(this.info) && this.info.isForced === true
     if (isUrgent(this.info)) rollout.hurry()
     let isAccepted = false
     try {
@@ -270,7 +270,7 @@ export class Participant {
     const mustCheck = stage === 'starting' && isFirst && !isChecked && this.#release?.ownStatesOnly
     const isDone = this.#reached === stage && codes.isComplete && !codes.hasLatecomer && !mustCheck
     const hasStopped = this.#failure !== undefined || (this.#isCancelled && !info.isFinal)
-    const mustWait = isTrial(info) ? !isFirst && !isChecked : heldNodes?.includes(node)
+    const mustWait = (isTrial(info) && !isFirst && !isChecked) || heldNodes?.includes(node)
     if (isDone || hasStopped || mustWait) return
     this.#reached = undefined
     try {
@@ -291,7 +291,8 @@ export class Participant {
       } catch (error) {
         const hasStoreTrouble = this.#init.hasStoreTrouble()
         if (hasStoreTrouble) tries = 0
-        const isOfCode = (codes.isComplete || !isTrial(this.info)) && !hasStoreTrouble
+        const isOfCode =
+          codes.hasFailed || ((codes.isComplete || !isTrial(this.info)) && !hasStoreTrouble)
         if (isOfCode || tries >= TRIES_MAX || codes.stop.why !== undefined) throw error
       }
       await sleep(this.#deps.world.clock, RETRY_MS)

@@ -7,7 +7,8 @@
  *     to older code   starting → tasks-first → share → workers → accepted
  *     an undo         [undoing-tasks →] undoing → [checking →] undone
  *
- * Newer tasks may call methods that only newer workers have. So no task is ever newer than a worker.
+ * Newer tasks may call methods that only newer workers have. So no task is ever newer than a worker. A migration
+ * has no way back, so commands with `stop-first` show in the stage `copies-first` that they start, before the first share.
  */
 import {
   isAtLeast,
@@ -25,7 +26,7 @@ export function isTrial({ durationMs }: Pick<Plan, 'durationMs'>): boolean {
 }
 
 export function isUrgent({ pace }: Pick<Plan, 'pace'>): boolean {
-  return pace === 'urgent' || pace === 'forced'
+  return pace === 'urgent'
 }
 
 /** Whether requests reach the new tasks and copies in this stage. */
@@ -63,10 +64,10 @@ export function factsOf(reports: Iterable<NodeReport>): Facts {
 export function stagesOf(plan: Plan, facts: Facts): [Stage, number][] {
   const { classes, tasks, commands, oneWay, migrated } = facts
   const { durationMs, goesBack } = plan
-  if (!isTrial(plan)) {
-    const stages = goesBack ? ['tasks-first', 'share', 'workers'] : ['share', 'workers', 'tasks']
-    return stages.map((stage) => [stage as Stage, 0])
-  }
+  if (goesBack) return untimed('tasks-first', 'share', 'workers')
+  const isRisky = oneWay.length > 0 && commands.some(({ stopsFirst }) => stopsFirst)
+  const first = isRisky ? untimed('copies-first') : []
+  if (!isTrial(plan)) return [...first, ...untimed('share', 'workers', 'tasks')]
   const shareMs = oneWay.length + migrated.length > 0 ? durationMs : durationMs / 2
   if (tasks.length + commands.length === 0)
     return [
@@ -75,11 +76,16 @@ export function stagesOf(plan: Plan, facts: Facts): [Stage, number][] {
     ]
   const tasksMs = classes.length === 0 ? durationMs / 2 : durationMs / 4
   return [
+    ...first,
     ['share', classes.length === 0 ? 0 : shareMs],
     ['workers', 0],
     ['task-share', tasksMs],
     ['tasks', tasksMs],
   ]
+}
+
+function untimed(...stages: Stage[]): [Stage, number][] {
+  return stages.map((stage) => [stage, 0])
 }
 
 /**
@@ -88,18 +94,22 @@ export function stagesOf(plan: Plan, facts: Facts): [Stage, number][] {
  */
 export function heldNodes(info: TrialInfo, reports: ReadonlyMap<string, NodeReport>): string[] {
   const { stage } = info
-  if (isTrial(info)) return []
+  if (stage === 'starting' || stage === 'accepted' || (isTrial(info) && stage !== 'copies-first'))
+    return []
   const nodes = presentNodes(info)
+  // A new leader does not know the code yet, nor which nodes have had their turn.
+  if (!nodes.every((node) => reports.has(node))) return nodes
   const { classes, commands, hasHeavyTasks } = factsOf(reports.values())
   const due = nodes.filter((node) => reports.get(node)?.reached !== stage)
   if (stage === 'share' && classes.length > 0 && !isUrgent(info))
     return due.filter((node) => !reports.get(node)?.isWaiting).slice(1)
-  if (stage !== 'tasks' && stage !== 'tasks-first') return []
+  if (stage === 'share' || stage === 'workers') return []
   const started = nodes
     .flatMap((node) => (due.includes(node) ? [] : (reports.get(node)!.release?.commands ?? [])))
     .flatMap(({ name, copies }) => (copies > 0 ? name : []))
   const isUntried = commands.some(({ name, stopsFirst }) => stopsFirst && !started.includes(name))
   if (isUntried && !isUrgent(info)) return due.slice(1)
+  if (stage === 'copies-first') return []
   // The warm pools take the requests that the cold pools cannot.
   return hasHeavyTasks ? due.slice(Math.max(1, Math.floor(nodes.length / 2))) : []
 }

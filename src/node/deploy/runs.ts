@@ -84,7 +84,7 @@ export class Runs {
   }
 
   /** Gives this node alone the code on its disk, when the present run has ended. */
-  async deploy(plan: Pick<Plan, 'generation' | 'pace'>): Promise<DeployReport> {
+  async deploy(plan: Pick<Plan, 'generation' | 'pace' | 'isForced'>): Promise<DeployReport> {
     while (this.#mustWait() && !this.#isStopped) await sleep(this.#deps.world.clock, TURN_MS)
     this.start({ ...plan, nodes: [], durationMs: 0 })
     return this.#participant!.ended

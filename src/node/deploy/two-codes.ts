@@ -29,7 +29,6 @@ import type { Rollout, RolloutDeps } from './rollout.ts'
 const COMPARED_MAX = 50
 /** Without a trial, new processes must survive their first work for this long. */
 const PROBATION_MS = 1_000
-const HOST_ENDED = 'the new host process has ended'
 
 export type TwoCodesDeps = Pick<
   RolloutDeps,
@@ -52,6 +51,8 @@ export class TwoCodes {
   readonly #init: TwoCodesInit
   /** Ends the moves to the new code. */
   readonly stop = new Stop()
+  /** A new process has failed, so a further try would not help, even while the store is away. */
+  hasFailed = false
   #stage: Stage = 'starting'
   #placements: Placements = { onOld: [], onNew: [], compared: [] }
   #host: HostProcess | undefined
@@ -178,19 +179,26 @@ export class TwoCodes {
     if (!this.#pool?.isUsable) this.#pool = await this.#deps.pools.begin(rollout.generation)
     this.stop.throwIfStopped()
     if (stage === 'starting') return
+    if (stage === 'copies-first') return this.#switchCopies().then(() => this.#passProbation())
     if (stage === 'share') await rollout.beforeFirstShare()
     else if (stage !== 'tasks-first') await rollout.beforeAllWorkers()
     this.stop.throwIfStopped()
     this.#stage = stage
-    const mayWait = plan.pace !== 'prompt'
-    const wait = mayWait ? rollout.moves.beginStage(this.stop) : undefined
+    const wait = plan.pace === 'prompt' ? undefined : rollout.moves.beginStage(this.stop)
     if (stage === 'share') return this.#moveFirstShare(first, wait)
     if (stage !== 'tasks-first') await this.#moveAllWorkers(wait)
     if (!hasNewTasks(plan, stage)) return
-    await rollout.commands.switchOver(() => rollout.isUrgent || !mayWait)
+    await this.#switchCopies()
     if (this.observer) return
     this.#tasksSwitch ??= this.#untilTasksServe()
     await this.#tasksSwitch
+  }
+
+  async #switchCopies(): Promise<void> {
+    const isPrompt = (): boolean => this.rollout.isUrgent || this.#init.plan.pace === 'prompt'
+    await this.rollout.commands
+      .switchOver(isPrompt)
+      .catch(({ message }: Error) => this.#fail(message))
   }
 
   async #moveAllWorkers(wait: MoveWait | undefined): Promise<void> {
@@ -232,12 +240,17 @@ export class TwoCodes {
     await sleep(this.#deps.world.clock, PROBATION_MS)
     this.#mustHaveHosts()
     const [crash] = this.rollout.commands.crashes.new
-    if (crash !== undefined) throw new AriesError('ARIES_E_NO_TARGET', crash)
+    // A trial also weighs the crashes of the old code.
+    if (crash !== undefined && !this.observer) this.#fail(crash)
   }
 
   #mustHaveHosts(): void {
-    if (this.#unproven.some(({ port }) => port === 0))
-      throw new AriesError('ARIES_E_NO_TARGET', HOST_ENDED)
+    if (this.#unproven.some(({ port }) => port === 0)) this.#fail('the new host process has ended')
+  }
+
+  #fail(why: string): never {
+    this.hasFailed = true
+    throw new AriesError('ARIES_E_NO_TARGET', why)
   }
 
   /** The workers with the old code that no probe has sent there. */
@@ -285,7 +298,8 @@ export class TwoCodes {
   async moveBack(): Promise<Map<string, string>> {
     const { hosts, open } = this.#deps
     const { generation, moves } = this.rollout
-    await this.rollout.commands.settle()
+    // The old copies may hang while they start.
+    await this.rollout.briefly(this.rollout.commands.settle())
     if (!this.#host) return new Map()
     await moves.afterTests()
     if (hosts.current?.generation === generation) hosts.promote(await this.#old())

@@ -8,7 +8,7 @@ import {
   undoneLines,
 } from '../../node/deploy/texts.ts'
 import { beginRun, type Watch, watchRun } from '../../node/deploy/watch.ts'
-import type { Plan, TrialInfo } from '../../wire/trial.ts'
+import { CANCELLED, type Plan, type TrialInfo } from '../../wire/trial.ts'
 import { madeFinal } from '../shared/ledger.ts'
 import { refuse } from '../shared/manifest.ts'
 import type { Findings } from '../shared/steps.ts'
@@ -19,7 +19,7 @@ import type { Reached } from './cluster.ts'
 import { tryOnFront } from './front-trial.ts'
 import { isStagedForCode, type Staging } from './staging.ts'
 
-type Terms = Pick<Plan, 'durationMs' | 'pace' | 'goesBack'>
+type Terms = Pick<Plan, 'durationMs' | 'pace' | 'isForced' | 'goesBack'>
 
 export class SwitchOver {
   /** Whether the nodes may have written the ledger, as they do before a migration. */
@@ -75,10 +75,11 @@ export class SwitchOver {
     const staging = this.#staging
     const { cluster, plan, isUrgent } = staging
     const hasModules = staging.running('node', (each) => each.hasModules).length > 0
-    const urgent = cluster.isForced ? 'forced' : 'urgent'
+    const durationMs = hasModules ? staging.trialMs : 0
     const terms: Terms = {
-      durationMs: hasModules ? staging.trialMs : 0,
-      pace: isUrgent ? urgent : 'patient',
+      durationMs,
+      pace: isUrgent ? 'urgent' : 'patient',
+      isForced: cluster.isForced && durationMs === 0,
       goesBack: plan.goesBack === true,
     }
     this.hasDeployed = true
@@ -86,10 +87,13 @@ export class SwitchOver {
     if (terms.goesBack) await cluster.some(nodes, (node) => this.#hold(node, true))
     const info = await this.#besideFronts(nodes, terms)
     if (!info) return
-    const { finding, lateFinding } = info
+    const { finding, lateFinding, undoneIn } = info
+    // Canaries that do not start leave their clients to the old code.
+    staging.hasServed ||= undoneIn !== undefined && undoneIn !== 'starting' && undoneIn !== 'share'
     if (lateFinding) refuse(findingText(lateFinding))
     // The last line is advice about the files on the disks.
     if (finding && isTrial(terms)) refuse(undoneLines(info, finding).slice(0, -1).join('\n'))
+    if (finding?.reason === CANCELLED) refuse('the deploy was cancelled')
     if (finding) {
       const unfit = finding.unfitNodes?.join(', ')
       refuse(finding.reason + (unfit ? `; ${cluster.forced} goes on without ${unfit}` : ''))
