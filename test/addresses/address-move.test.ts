@@ -6,6 +6,7 @@ import { moveAddress } from '../../src/front/addresses/address-move.ts'
 const TIMES = { drainTimeoutMs: 25_000, moveTimeoutMs: 3_000 }
 const INIT = { address: '10.0.0.100', to: 'f2', term: 1, canMove: true, times: TIMES }
 const RESULTS: Record<string, unknown> = {
+  offer: { queueBytesMax: 1_000_000 },
   awaitResponses: 0,
   park: { ended: [], left: [] },
   commit: null,

@@ -125,20 +125,15 @@ t.test('an area that does not load with the release is named', async (t) => {
   t.match(choice.gaps, [{ kind: 'not compared', title: 'overload', text: /export is missing/ }])
 })
 
-t.test(
-  'a side lists the situations of an old release, and gives up a seed that hangs',
-  async (t) => {
-    const areas = {
-      'overload.ts': "export const situations = [{ name: 'spin', run() { for (;;); } }]",
-    }
-    const simulator = { 'trial-world.ts': 'export const FAULTS = { slow: 1 }', score: { areas } }
-    const tree = realpathSync(
-      t.testdir({ 'package.json': '{"type":"module"}', test: { simulator } }),
-    )
-    const [patient, impatient] = [new Side(tree), new Side(tree, 100)]
-    t.teardown(() => patient.close())
-    t.match(await patient.list('trials'), [{ name: 'slow' }])
-    t.same(await patient.list('sickness'), [])
-    await t.rejects(impatient.run(listed('spin'), 1), /has not ended within 100 ms/)
-  },
-)
+t.test('a side lists the situations of a release, and gives up a seed that hangs', async (t) => {
+  const areas = {
+    'overload.ts': "export const situations = [{ name: 'spin', run() { for (;;); } }]",
+  }
+  const simulator = { score: { areas } }
+  const tree = realpathSync(t.testdir({ 'package.json': '{"type":"module"}', test: { simulator } }))
+  const [patient, impatient] = [new Side(tree), new Side(tree, 100)]
+  t.teardown(() => patient.close())
+  t.match(await patient.list('overload'), [{ name: 'spin' }])
+  t.same(await patient.list('sickness'), [])
+  await t.rejects(impatient.run(listed('spin'), 1), /has not ended within 100 ms/)
+})

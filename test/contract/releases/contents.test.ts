@@ -134,7 +134,7 @@ t.test(
       `.bin/unused ${needed.replace('peer', 'peer typescript')} unused`,
       'with a computed name, only the optional add-on stays out',
     )
-    const settings = `${CONFIG['config/aries.yaml']}push: { sparePackages: travel }`
+    const settings = 'listeners: [{ http: 127.0.0.1:1 }]\npush: { sparePackages: travel }'
     writeFiles(folder, { 'config/aries.yaml': settings })
     t.ok((await packagesOf(folder)).includes('@native/darwin'), 'the setting lets all travel')
   },

@@ -13,6 +13,7 @@ import {
   type StopReason,
   Worker,
   type WorkerCalls,
+  type WorkerClass,
   type WorkerContext,
   type WorkerHandle,
   type WorkerSocket,
@@ -78,7 +79,7 @@ class Shop extends Worker {
   }
 }
 
-const workers = new TestWorkers({ shop: Shop } satisfies TestClasses)
+const workers = new TestWorkers({ shop: Shop satisfies WorkerClass } satisfies TestClasses)
 const shop: TestWorker<Shop> = workers.get('shop', 'a')
 
 t.test('handles, calls and their options', async (t) => {
