@@ -6,11 +6,10 @@
  * succeeds or every request has timed out. This is where requests to the workers of a dead node
  * wait for the failover.
  */
-
-import QuickLRU from 'quick-lru'
 import { AriesError, type ErrorCode, forClient, toAriesError } from '../base/errors.ts'
 import { formatWorkerId, type WorkerId } from '../base/identity.ts'
 import { limitError, limitReached } from '../base/limits.ts'
+import { RecentMap } from '../base/recent-map.ts'
 import { type Clock, sleep, type TimerHandle, type World } from '../base/world.ts'
 import type { OwnerAddress } from './headers.ts'
 
@@ -89,7 +88,7 @@ interface Resolution {
 export class Owners {
   readonly #deps: OwnersDeps
   #init: OwnersInit
-  readonly #cached = new QuickLRU<string, OwnerAddress>({ maxSize: GENERATION_MAX })
+  readonly #cached = new RecentMap<OwnerAddress>(GENERATION_MAX)
   /** Only nodes with host processes that are gone. */
   readonly #deadHosts = new Map<string, DeadHosts>()
   readonly #resolutions = new Map<string, Resolution>()

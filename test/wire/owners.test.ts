@@ -14,6 +14,7 @@ import {
   questionsIn,
 } from '../../src/wire/owner-questions.ts'
 import { type FailedAttempt, OwnerSearch } from '../../src/wire/owner-search.ts'
+import { Owners } from '../../src/wire/owners.ts'
 import { rawOrigin } from '../helpers/raw-socket.ts'
 import { transport } from '../helpers/transport.ts'
 
@@ -168,3 +169,12 @@ for (const [name, ...steps] of CASES) {
     }
   })
 }
+
+t.test('the number of cached owners is exact', async (t) => {
+  const owners = new Owners(
+    { world: realWorld, resolve: async () => owner },
+    { waitingMax: 1, timeoutMs: 1, settings: { waitingMax: '', timeoutMs: '' } },
+  )
+  for (let i = 0; i < 99_000; i++) owners.learn(`room/${i}`, owner)
+  t.equal(owners.stats().owners, 99_000)
+})

@@ -4,8 +4,8 @@
  * which one. Others go to a pool.
  */
 
-import QuickLRU from 'quick-lru'
 import { parseWorkerId, type WorkerId } from '../../base/identity.ts'
+import { RecentMap } from '../../base/recent-map.ts'
 import { cachedNowMs } from '../../net/time.ts'
 import { HEADER, HOLDS, type OwnerAddress, parseOwner } from '../../wire/headers.ts'
 import { countRequest } from '../metrics/meters.ts'
@@ -15,7 +15,7 @@ import type { Target } from '../plan/target.ts'
 import type { TaskBalance, TaskPicker } from './task.ts'
 import { hostOf, type WorkerBalance } from './worker.ts'
 
-/** Most paths in each of the two generations of a `QuickLRU`. */
+/** Most paths in each of the two generations of a `RecentMap`. */
 const GENERATION_MAX = 10_000
 const PATH_LENGTH_MAX = 256
 
@@ -35,8 +35,8 @@ type LastHold = number | true
 
 /** The workers that requests for a path call. */
 export class CalledWorkers {
-  readonly #called = new QuickLRU<string, CalledWorker>({ maxSize: GENERATION_MAX })
-  readonly #holds = new QuickLRU<string, LastHold>({ maxSize: GENERATION_MAX })
+  readonly #called = new RecentMap<CalledWorker>(GENERATION_MAX)
+  readonly #holds = new RecentMap<LastHold>(GENERATION_MAX)
 
   /** Undefined: it is not known yet, or the requests belong in a pool. */
   get(path: string): CalledWorker | undefined {

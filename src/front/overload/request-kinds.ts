@@ -1,5 +1,5 @@
 /** Tells the kinds of requests apart, and learns how long each takes without a queue. */
-import QuickLRU from 'quick-lru'
+import { RecentMap } from '../../base/recent-map.ts'
 import { KindDemand, type LearnedDemand } from './kind-demand.ts'
 
 /** Segments with a digit are mostly ids. The names of parameters count, because `?wait=30` often makes a long poll. */
@@ -80,14 +80,14 @@ export type LearnedKind = Omit<Kind, 'addBase' | 'demand'> & { readonly demand: 
 
 export class RequestKinds {
   /** Kinds that have had enough responses are kept apart, so that a flood of new paths does not push them out. */
-  readonly #known = new QuickLRU<string, Kind>({ maxSize: KINDS_MAX })
-  readonly #new = new QuickLRU<string, Kind>({ maxSize: KINDS_MAX })
+  readonly #known = new RecentMap<Kind>(KINDS_MAX)
+  readonly #new = new RecentMap<Kind>(KINDS_MAX)
   /** The keys that have requests. */
   readonly #keys = new Map<string, { requests: number; hot?: HotKey }>()
   #requests = 0
 
   get learned(): LearnedKind[] {
-    return [...this.#known.values()]
+    return this.#known.values()
   }
 
   assume(learned: readonly LearnedKind[]): void {
