@@ -194,8 +194,10 @@ function notAWorker(exported: unknown): string | undefined {
   return `the class ${found.name} has no method \`fetch\`, which every worker needs`
 }
 
-/** What is wrong with the static members of the class. */
+/** What is wrong with the members of the class. */
 async function faultOf(workerClass: WorkerClass): Promise<string | undefined> {
+  if ('sql' in workerClass.prototype)
+    return 'the class has a member `sql`, which is the name of the database of a worker; rename it'
   const { version = 1, migrate, durability = 'strict', idempotency = {} } = workerClass
   const { keysMax = 1, ageMs = 1 } = idempotency
   const counts = { version, 'idempotency.keysMax': keysMax, 'idempotency.ageMs': ageMs }
