@@ -192,9 +192,9 @@ export class Pool {
     if (failure !== undefined) throw new AriesError('ARIES_E_TASK_FAILED', failure)
   }
 
-  /** A task that had a loaded thread before the deploy needs one for its first runs, however late they come. */
+  /** A task that had a loaded thread before the deploy needs one for its first runs. */
   #keepLoaded(): void {
-    const isNeeded = this.#tasks.some(({ name }) => this.#profiles.isReturning(name))
+    const isNeeded = this.#tasks.some(({ name }) => this.#profiles.needsLoadedThread(name))
     if (isNeeded && this.#isLoaded && this.#exclusive.size === 0)
       void this.#exclusive.load(this.#tasks.map(({ file }) => file))
   }

@@ -20,6 +20,8 @@ const LIGHT_RUNS = 3
 /** Each time it blocks a shared thread, it needs this many times as many. */
 const BLOCKED_FACTOR = 4
 const LIGHT_RUNS_MAX = 10_000
+/** How long after a deploy threads stay loaded for the first runs of a task. Each takes the memory of all modules. */
+const KEEP_LOADED_MS = 5 * 60_000
 
 export function mostlyWaits({ cpuMs, waitedMs }: RunUsage): boolean {
   return waitedMs >= WAITING_RATIO * cpuMs
@@ -43,6 +45,7 @@ interface TaskProfile {
 export class TaskProfiles {
   readonly #profiles = new Map<string, TaskProfile>()
   readonly #sharedBefore: ReadonlySet<string>
+  readonly #keepLoadedUntilMs = performance.now() + KEEP_LOADED_MS
 
   /** `sharedBefore`: see `PoolSetup`. */
   constructor(sharedBefore: readonly string[] = []) {
@@ -62,6 +65,11 @@ export class TaskProfiles {
   /** Whether the task has shared a thread before the deploy, and has yet to show that it still may. */
   isReturning(task: string): boolean {
     return this.#sharedBefore.has(task) && this.isNew(task)
+  }
+
+  /** Whether threads should stay loaded for the first runs of the task. */
+  needsLoadedThread(task: string, nowMs = performance.now()): boolean {
+    return nowMs < this.#keepLoadedUntilMs && this.isReturning(task)
   }
 
   /** A run in a separate thread has ended. Returns whether the task may share a thread from now on. */

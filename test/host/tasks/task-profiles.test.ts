@@ -43,3 +43,11 @@ t.test('one long answer is enough for a task whose earlier code has shared a thr
   const runs = Array.from({ length: 12 }, () => profiles.ranExclusively('task', LONG))
   t.equal(runs.indexOf(true), 11, 'after it has blocked the thread, it needs as many as any task')
 })
+
+t.test('threads stay loaded for five minutes for a task that has shared one', async (t) => {
+  const profiles = new TaskProfiles(['task'])
+  const inMinutes = (minutes: number): number => performance.now() + minutes * 60_000
+  t.ok(profiles.needsLoadedThread('task', inMinutes(4)))
+  t.notOk(profiles.needsLoadedThread('other', inMinutes(4)))
+  t.notOk(profiles.needsLoadedThread('task', inMinutes(6)))
+})
