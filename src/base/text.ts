@@ -33,9 +33,18 @@ export class EncodingError extends AriesError {
 
 /** Decodes UTF-8, or the encoding that a byte-order mark names. Check the values in the text with `isGarbled`. */
 export function decodeText(bytes: Uint8Array): string {
-  const text = legacyHookDecode(bytes)
-  // With the line ends of an old Mac, the first comment would hide the rest of the file.
-  return text.includes('\n') ? text : text.replaceAll('\r', '\n')
+  return withPlainLines(legacyHookDecode(bytes))
+}
+
+/** A lone carriage return ends a line. Files that were joined have a byte-order mark at the start of each part. */
+function withPlainLines(text: string): string {
+  return text.replace(/\r(?!\n)/g, '\n').replace(/^\ufeff+/gm, '')
+}
+
+/** Like `decodeText`, but the quoted texts are data, and stay as they are. */
+function decodeSql(bytes: Uint8Array): string {
+  const tokens = new RegExp(`${COMMENTS.sql.source}|\\r\\n?|^\ufeff+`, 'gm')
+  return legacyHookDecode(bytes).replace(tokens, (token, quoted) => quoted || withPlainLines(token))
 }
 
 /** U+FFFD stands for bytes that were not decoded. Zero bytes come from UTF-16 that was read as UTF-8. */
@@ -45,7 +54,7 @@ export function isGarbled(value: string): boolean {
 
 /** Decodes a file that is all values, except for the comments of `syntax`. Throws an `EncodingError`. */
 export function textOf(bytes: Uint8Array, file: string, syntax?: Syntax): string {
-  const text = decodeText(bytes)
+  const text = syntax === 'sql' ? decodeSql(bytes) : decodeText(bytes)
   const blank = (token: string, quoted?: string): string => quoted || ' '.repeat(token.length)
   // Valid UTF-8 may have U+FFFD as data, as the dump of a database does.
   const at = (syntax ? text.replace(COMMENTS[syntax], blank) : text).search(

@@ -13,6 +13,7 @@ export async function addProject(
   document: ConfigDocument,
   env: Environment,
   { routes, tasks, classes }: CheckedRoutes,
+  isStored = false,
 ): Promise<ProjectParts | undefined> {
   const named = document.setting(PROJECT_SETTING)
   if (typeof named !== 'string') return undefined
@@ -22,7 +23,10 @@ export async function addProject(
     return undefined
   }
   const platform = await loadPlatform()
-  const parts = await platform.read({ file, env, otherClasses: classes }, document.problems)
+  const parts = await platform.read(
+    { file, env, otherClasses: classes, isStored },
+    document.problems,
+  )
   if (parts === undefined) return undefined
   const module = parts.project.file
   for (const name of parts.classes) classes.set(name, module)

@@ -53,7 +53,7 @@ interface LoadOptions {
   readonly fingerprints?: Map<string, string>
   /** Texts to use in place of files, by absolute path. `${VAR}` is not replaced in them. */
   readonly texts?: ReadonlyMap<string, string>
-  /** The file is of a release that a cluster has accepted, so retired settings do not keep it from loading. */
+  /** The file is of a release that a cluster has accepted, so it loads although a rule has become stricter since. */
   readonly isStored?: boolean
   /** Set if the file belongs to a pushed release, which has neither data nor secrets. */
   readonly machine?: {
@@ -111,7 +111,7 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
   const userFiles = new UserFiles(document)
   const routes = await checkRoutes(document, backends, userFiles)
   for (const each of userFiles.fingerprints) options.fingerprints?.set(...each)
-  const added = await addProject(document, env, routes)
+  const added = await addProject(document, env, routes, options.isStored)
   const project = added?.project
   for (const each of project?.files ?? []) {
     options.fingerprints?.set(each, await fileFingerprint(each))

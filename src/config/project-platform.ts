@@ -40,6 +40,8 @@ export interface ProjectSource {
   readonly env: Environment
   /** The module of each class that the configuration has besides. */
   readonly otherClasses: ReadonlyMap<ModuleName, string>
+  /** See `LoadOptions`. */
+  readonly isStored: boolean
 }
 
 /** A project, and what it gives a configuration besides its task. */

@@ -116,10 +116,19 @@ t.test('only the files of the folder are served', async (t) => {
   t.equal(await answer(served, '/@at.js'), '307 /%40at.js')
 })
 
-t.test('a garbled .assetsignore gives no file away', async (t) => {
-  const served = assets(t, {}, { 'köln.txt': 'private' })
-  writeFileSync(join(t.testdirName, 'public/.assetsignore'), '# für\nköln.txt', 'latin1')
-  await t.rejects(answer(served, '/k%C3%B6ln.txt'), { message: /assetsignore:2: .*as UTF-8$/ })
+t.test('an untidy or garbled .assetsignore hides its files, and no others', async (t) => {
+  const forms = {
+    spaces: '  köln.txt\t\n',
+    'joined files': '\ufeffa\r\n\ufeffköln.txt',
+    'mixed line ends': 'a\nb\rköln.txt',
+    'Windows-1252': Buffer.from('köln.txt\n!k\xfcln.txt', 'latin1'),
+    'UTF-16 without a mark': Buffer.from('a\r\nköln.txt\r\n', 'utf16le'),
+  }
+  for (const [name, content] of Object.entries(forms)) {
+    const served = assets(t, {}, { 'köln.txt': '', 'a.txt': 'text', '.assetsignore': content })
+    t.equal(await answer(served, '/k%C3%B6ln.txt'), 'worker', name)
+    t.equal(await answer(served, '/a.txt'), 'text', name)
+  }
 })
 
 t.test('the project handles requests without a file, as its settings say', async (t) => {

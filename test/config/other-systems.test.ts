@@ -37,6 +37,8 @@ t.test('the files of a project are read in UTF-16, and with any comments', async
     'UTF-16': (comment: string, text: string) => utf16(`${comment}\r\n${text}\r\n`),
     'lines of an old Mac': (comment: string, text: string) => `${comment}\r${text}\r`,
     'UTF-8 with a mark': (comment: string, text: string) => `\ufeff${comment}\n${text}`,
+    'two files that were joined': (comment: string, text: string) => `${comment}\n\ufeff${text}`,
+    'mixed line ends': (comment: string, text: string) => `${comment}\r${text}\n`,
     'a comment in Windows-1252': (comment: string, text: string) =>
       Buffer.concat([latin1(`${comment}\n`), Buffer.from(text)]),
   }
@@ -57,6 +59,21 @@ t.test('SQL keeps a carriage return and a replacement character in its texts', a
   const text = "INSERT INTO towns VALUES ('a\rb\ufffd');\n"
   const { project } = await load(t, { 'wrangler.json': WRANGLER, 'db/steps/1.sql': text })
   t.match(project!.stores.databaseSettings['DB']!.migrations, [{ text }])
+})
+
+t.test('valid UTF-8 may have a replacement character in its values', async (t) => {
+  const files = { 'wrangler.toml': 'vars.A = "\ufffd"', '.env': 'B=\ufffd' }
+  t.same((await load(t, files)).project!.vars, { A: '\ufffd', B: '\ufffd' })
+})
+
+t.test('a garbled .assetsignore is refused, except in a stored release', async (t) => {
+  const folder = folderWith(t, {
+    'wrangler.toml': 'assets.directory = "public"',
+    'public/.assetsignore': latin1('# für\nköln.txt'),
+  })
+  const file = findConfig(folder)!
+  await t.rejects(loadConfig(file, { env: {} }), { message: /assetsignore:2:2: .*as UTF-8$/ })
+  await t.resolves(loadConfig(file, { env: {}, isStored: true }))
 })
 
 t.test('a file whose values would be garbled is refused with its line', async (t) => {

@@ -3,7 +3,7 @@ import { readdir, readFile, realpath, stat } from 'node:fs/promises'
 import { join, posix, sep } from 'node:path'
 import ignore, { type Ignore } from 'ignore'
 import { fileFingerprint } from '../../base/files.ts'
-import { decodeText, EncodingError, readText, textOf } from '../../base/text.ts'
+import { decodeText } from '../../base/text.ts'
 import { formatFile } from '../../config/text/problems.ts'
 import type { AssetSettings } from '../wrangler/project.ts'
 import { type HeaderRule, parseHeaders, parseRedirects, type Redirect } from './rules.ts'
@@ -34,16 +34,12 @@ export class AssetFolder {
   constructor({ directory, html }: AssetSettings) {
     this.#folder = directory
     const read = <T>(name: string, parse: (text: string) => T): (() => Promise<T>) => {
-      return following(join(directory, name), (bytes) => parse(decodeText(bytes)))
+      return following(join(directory, name), parse)
     }
     this.headers = read(HEADERS, (text) => parseHeaders(text).rules)
     this.redirects = read(REDIRECTS, (text) => parseRedirects(text, html !== 'none').rules)
-    const file = join(directory, IGNORE)
-    // A garbled pattern throws, because it would not hide its files.
-    this.#ignored = following(file, (bytes) =>
-      ignore({ ignorecase: false })
-        .add(textOf(bytes, file, 'lines'))
-        .add(NEVER),
+    this.#ignored = read(IGNORE, (text) =>
+      ignore({ ignorecase: false }).add(patternsIn(text)).add(NEVER),
     )
   }
 
@@ -82,7 +78,7 @@ async function topOf(folder: string): Promise<Top | undefined> {
   }
 }
 
-/** The lines of `_headers`, `_redirects` and `.assetsignore` that cannot be used, with the reason. */
+/** The lines of `_headers` and `_redirects` that have no effect, with the reason. */
 export async function ruleMistakes({ directory, html }: AssetSettings): Promise<string[]> {
   const read = (name: string): Promise<string> => {
     return readFile(join(directory, name)).then(decodeText, () => '')
@@ -91,13 +87,18 @@ export async function ruleMistakes({ directory, html }: AssetSettings): Promise<
     [HEADERS]: parseHeaders(await read(HEADERS)),
     [REDIRECTS]: parseRedirects(await read(REDIRECTS), html !== 'none'),
   }
-  const unused = Object.entries(parsed).flatMap(([name, { mistakes }]) => {
+  return Object.entries(parsed).flatMap(([name, { mistakes }]) => {
     const file = formatFile(join(directory, name))
     return mistakes.map(({ line, words }) => `${file}:${line}: ${words}, so it has no effect`)
   })
-  const error: unknown = await readText(join(directory, IGNORE), 'lines').catch((each) => each)
-  if (error instanceof EncodingError) unused.push(`${error.message}, or requests for assets fail`)
-  return unused
+}
+
+/** A stored release, or a file that is edited meanwhile, may have garbled patterns. They hide what they could mean. */
+function patternsIn(text: string): string[] {
+  return text
+    .split('\n')
+    .map((line) => line.replaceAll('\0', '').trim())
+    .map((line) => (line.startsWith('!') ? line : line.replaceAll('\ufffd', '?')))
 }
 
 /** Hidden files may contain secrets. Well-known files are public (RFC 8615). */
@@ -106,7 +107,7 @@ function isHidden(path: string): boolean {
 }
 
 /** Caches a parsed file, which may be missing, and reloads it when it changes. */
-function following<T>(file: string, parse: (bytes: Uint8Array) => T): () => Promise<T> {
+function following<T>(file: string, parse: (text: string) => T): () => Promise<T> {
   let sign: string | undefined
   let parsed: Promise<T> | undefined
   let untilMs = 0
@@ -116,7 +117,7 @@ function following<T>(file: string, parse: (bytes: Uint8Array) => T): () => Prom
     untilMs = performance.now() + FRESH_MS
     if (!parsed || now !== sign)
       parsed = readFile(file)
-        .catch(() => new Uint8Array())
+        .then(decodeText, () => '')
         .then(parse)
     sign = now
     return parsed

@@ -1,3 +1,4 @@
+import { isUtf8 } from 'node:buffer'
 import { existsSync, readFileSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
 import {
@@ -56,11 +57,12 @@ export class WranglerFile {
   /** Throws `WranglerFileError` with the position of the first mistake. */
   constructor(file: string) {
     this.file = file
-    this.#text = textOf(file)
+    const bytes = bytesOf(file)
+    this.#text = decodeText(bytes)
     if (this.#text.includes('\0')) throw new WranglerFileError(file, GARBLED_MESSAGE)
     this.#tree = file.endsWith('.toml') ? undefined : this.#parseJson()
     this.data = this.#tree ? getNodeValue(this.#tree) : tomlIn(file, this.#text)
-    const garbled = garbledPath(this.data)
+    const garbled = isUtf8(bytes) ? undefined : garbledPath(this.data)
     if (garbled) {
       const words = `${formatPath(garbled)}: ${GARBLED_MESSAGE}`
       throw new WranglerFileError(file, words, this.locate(garbled))
@@ -133,9 +135,9 @@ function reasonIn(message: string): string {
   return message.split('\n')[0]!.replace('Invalid TOML document: ', '')
 }
 
-function textOf(file: string): string {
+function bytesOf(file: string): Uint8Array {
   try {
-    return decodeText(readFileSync(file))
+    return readFileSync(file)
   } catch (error) {
     throw new WranglerFileError(file, `cannot be read: ${toAriesError(error).message}`)
   }

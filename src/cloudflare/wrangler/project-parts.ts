@@ -1,7 +1,9 @@
 /** The classes, schedules and limits that a project gives a configuration. */
+import { join } from 'node:path'
 import { checkedRule, nextTimeMs } from '../../base/alarm-rule.ts'
 import { toAriesError } from '../../base/errors.ts'
 import { isClassName } from '../../base/identity.ts'
+import { EncodingError, GARBLED_MESSAGE, readTextSync } from '../../base/text.ts'
 import { ENTRY_CLASS } from '../../config/project.ts'
 import type { ProjectParts, ProjectSource } from '../../config/project-platform.ts'
 import type { Schedule } from '../../config/schema.ts'
@@ -26,11 +28,12 @@ const LIMITS = {
 } satisfies Partial<ProjectParts>
 
 export function readParts(
-  { file, env, otherClasses }: ProjectSource,
+  { file, env, otherClasses, isStored }: ProjectSource,
   problems: Problems,
 ): ProjectParts | undefined {
   const project = readProject(file, env, problems)
   if (project === undefined) return undefined
+  if (project.assets && !isStored) checkIgnoreFile(project.assets.directory, problems)
   const classes: string[] = []
   for (const [name, exported] of Object.entries(project.classes)) {
     const words = nameProblem(name, otherClasses)
@@ -42,6 +45,15 @@ export function readParts(
   const crons = cronSchedules(project.file, project.stores.crons, problems)
   const schedules = new Map(crons.length > 0 ? [[STORE_CLASSES.cron, crons]] : [])
   return { project, classes, schedules, ...LIMITS }
+}
+
+/** A garbled pattern might not hide its files. */
+function checkIgnoreFile(directory: string, problems: Problems): void {
+  try {
+    readTextSync(join(directory, '.assetsignore'), 'lines')
+  } catch (error) {
+    if (error instanceof EncodingError) problems.addAt(error.file, error.position, GARBLED_MESSAGE)
+  }
 }
 
 function nameProblem(name: string, classes: ReadonlyMap<string, string>): string | undefined {
