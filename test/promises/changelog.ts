@@ -9,10 +9,15 @@ function upgradeSteps(): string {
   return newer!.match(/^\*\*When you upgrade\*\*\n(?:(?!\*\*.*\*\*$|## ).*\n)*/gm)?.join('') ?? ''
 }
 
-/** Whether an upgrade step has the word in backticks, alone or as a part such as `push.rollout: serial`. */
-export function isNamedInSteps(word: string): boolean {
-  const pattern = new RegExp(`(?<![\\w-])${RegExp.escape(word)}(?![\\w-])`)
-  return (upgradeSteps().match(/`[^`]+`/g) ?? []).some((code) => pattern.test(code))
+/** Whether a sentence of the steps that says to remove, replace or delete has exactly this name in backticks. */
+export function isNamedInSteps(name: string): boolean {
+  const sentences = upgradeSteps().match(/(?:`[^`]*`|\.\w|[^.`])+/g) ?? []
+  return sentences.some((sentence) => {
+    const parts = sentence.split('`')
+    const words = parts.filter((_, i) => i % 2 === 0).join()
+    const quoted = parts.filter((_, i) => i % 2 === 1)
+    return /\b(?:remove|replace|delete)\b/i.test(words) && quoted.includes(name)
+  })
 }
 
 /** Takes out of the release's guides what a sentence with "Remove" quotes: a line, a command with its output, or a text in backticks. */

@@ -5,7 +5,7 @@ import type { Test } from 'tap'
 import { isNamedInSteps } from './changelog.ts'
 import { type Build, read } from './releases.ts'
 
-/** A name after the names that it belongs to, such as a command and its option. Its last word is its own. */
+/** A name after the names that it belongs to, such as a command and its option. */
 type Name = readonly string[]
 
 interface Schema {
@@ -28,7 +28,7 @@ function* settingsOf(schema: Schema, path: Name): Generator<Name> {
     yield [...path, `takes ${choice}`]
   // The defaults of an object are those of its keys.
   if (schema.default !== undefined && schema.properties === undefined) {
-    yield [...path, `has the default ${JSON.stringify(schema.default)} for ${path.at(-1)}`]
+    yield [...path, `has the default ${JSON.stringify(schema.default)}`]
   }
   for (const [key, each] of Object.entries(properties)) yield* settingsOf(each, [...path, key])
   for (const each of [others, items, ...anyOf, ...oneOf]) {
@@ -91,6 +91,13 @@ function namesOf({ folder }: Build): Record<string, Name[]> {
   }
 }
 
+/** How an upgrade step quotes the name: a choice with its setting, and a default or a kind by what has it. */
+function quoted(path: string): string {
+  const [own, parent] = path.split(' > ').reverse()
+  if (own!.startsWith('takes ')) return own!.replace('takes', `${parent}:`)
+  return /^(?:has the default|is a) /.test(own!) ? parent! : own!
+}
+
 export function checkNames(t: Test, release: Build, today: Build): void {
   const todays = namesOf(today)
   for (const [kind, promised] of Object.entries(namesOf(release))) {
@@ -102,9 +109,9 @@ export function checkNames(t: Test, release: Build, today: Build): void {
       return paths.find((path) => !present.has(path)) ?? []
     })
     t.same(
-      [...new Set(lost)].filter((path) => !isNamedInSteps(path.split(' ').at(-1)!)),
+      [...new Set(lost)].filter((path) => !isNamedInSteps(quoted(path))),
       [],
-      `its ${kind} exist, or an upgrade step in CHANGELOG.md has their last word in backticks`,
+      `its ${kind} exist, or an upgrade step in CHANGELOG.md says to remove, replace or delete them`,
     )
   }
 }

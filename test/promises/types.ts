@@ -133,6 +133,6 @@ export async function checkTypes(t: Test, release: Build, today: Build): Promise
   t.same(
     [...broken].filter(([, error]) => !isExcused(error)),
     [],
-    'they compile today, or an upgrade step in CHANGELOG.md has what they miss in backticks',
+    'they compile today, or an upgrade step in CHANGELOG.md says to remove, replace or delete what they miss',
   )
 }
