@@ -9,14 +9,14 @@ function upgradeSteps(): string {
   return newer!.match(/^\*\*When you upgrade\*\*\n(?:(?!\*\*.*\*\*$|## ).*\n)*/gm)?.join('') ?? ''
 }
 
-/** Whether a sentence of the steps that says to remove, replace or delete has exactly this name in backticks. */
-export function isNamedInSteps(name: string): boolean {
+/** Whether a sentence of the steps with one of the `verbs` has exactly this name in backticks. */
+export function isNamedInSteps(name: string, verbs = /\b(?:remove|replace|delete)\b/i): boolean {
   const sentences = upgradeSteps().match(/(?:`[^`]*`|\.\w|[^.`])+/g) ?? []
   return sentences.some((sentence) => {
     const parts = sentence.split('`')
     const words = parts.filter((_, i) => i % 2 === 0).join()
     const quoted = parts.filter((_, i) => i % 2 === 1)
-    return /\b(?:remove|replace|delete)\b/i.test(words) && quoted.includes(name)
+    return verbs.test(words) && quoted.includes(name)
   })
 }
 

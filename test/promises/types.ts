@@ -128,7 +128,11 @@ export async function checkTypes(t: Test, release: Build, today: Build): Promise
   // The compiler quotes what it misses. A union of lost members is excused only as a whole.
   const isExcused = (error: string): boolean => {
     const lost = error.match(/(?<=(?:member(?: named)?|Property|export) ')\w+|(?<=")\w+(?="[' ])/g)
-    return lost?.every(isNamedInSteps) ?? false
+    // A member of the program's own may clash with one of Aries, which is still there.
+    const clashes = (name: string): boolean => error.includes(`Property '${name}' in type`)
+    const isNamed = (name: string): boolean =>
+      isNamedInSteps(name, clashes(name) ? /\brename\b/i : undefined)
+    return lost?.every(isNamed) ?? false
   }
   t.same(
     [...broken].filter(([, error]) => !isExcused(error)),
