@@ -9,7 +9,7 @@ import { AriesError, toAriesError } from '../base/errors.ts'
 import { VERSION } from '../base/version.ts'
 import type { NodeStatusInfo } from '../wire/rpc.ts'
 import { type AdminClient, changing, withMember } from './admin/client.ts'
-import { localKeys, localOrMemberKeys } from './admin/cluster-keys.ts'
+import { localConfigFile, localKeys, localOrMemberKeys } from './admin/cluster-keys.ts'
 import { withDeadline } from './admin/deadline.ts'
 import { nodesInOrder } from './admin/node-order.ts'
 import { watchResponses } from './admin/running-work.ts'
@@ -143,9 +143,9 @@ async function* restartAll(
     const others = cluster.members.filter(({ role }) => role === 'front').map(({ id }) => id)
     remark(`nothing was restarted; to replace fronts, name them: aries restart ${others.join(' ')}`)
   }
-  if (cluster.release !== undefined)
-    await mustKeepWorkingDirectory(client, admin, cluster.release, valid)
   const ids = named.length === 0 ? [...valid, ...fronts.keys()] : named
+  if (cluster.release === undefined) await mustHaveNoRetiredSetting(client, ids)
+  else await mustKeepWorkingDirectory(client, admin, cluster.release, valid)
   // A member that a broken restart has left drained could not take the workers or addresses of the others.
   const leftOver = (await leftDrained(client, cluster)).filter((id) => ids.includes(id))
   for (const id of new Set([...leftOver, ...ids])) {
@@ -159,6 +159,31 @@ async function* restartAll(
   }
 }
 
+/** The members among `ids` that run 0.9.0. */
+async function oldMembers(client: AdminClient, ids: readonly string[]): Promise<string[]> {
+  return (await client.call('status'))
+    .filter(({ id, release }) => ids.includes(id) && release === undefined)
+    .map(({ id }) => id)
+}
+
+/**
+ * A running member of 0.9.0 checks its file by its own rules, and would stop for a start that fails. It does not tell
+ * which file that is, so the file that this command finds stands for it.
+ */
+async function mustHaveNoRetiredSetting(
+  client: AdminClient,
+  ids: readonly string[],
+): Promise<void> {
+  const file = localConfigFile()
+  if (file === undefined) return
+  const { refusedRetiredSettings } = await import('../config/retired.ts')
+  const lines = await refusedRetiredSettings(file)
+  const old = lines.length === 0 ? [] : await oldMembers(client, ids)
+  if (old.length === 0) return
+  const why = `nothing was restarted, because ${old.join(', ')} would not start from this configuration after the upgrade`
+  throw new AriesError('ARIES_E_CONFIG', [why, ...lines].join('\n  '))
+}
+
 /** Throws if one of the nodes is a running 0.9.0 whose tasks or workers would get another working directory. */
 async function mustKeepWorkingDirectory(
   client: AdminClient,
@@ -167,9 +192,7 @@ async function mustKeepWorkingDirectory(
   nodes: ReadonlySet<string>,
 ): Promise<void> {
   if (nodes.size === 0) return
-  const oldNodes = (await client.call('status'))
-    .filter((status) => nodes.has(status.id) && status.release === undefined)
-    .map(({ id }) => id)
+  const oldNodes = await oldMembers(client, [...nodes])
   if (oldNodes.length === 0) return
   const { keys } = await localOrMemberKeys(admin, localKeys())()
   if (keys.length === 0)

@@ -15,11 +15,16 @@ export type KeySource = () => Promise<FoundTerms>
 /** Time for which keys received from a member are cached. */
 const KEYS_CACHE_MS = 2_000
 
+/** The configuration of the service or of the nearest project, unless another file is named. */
+export function localConfigFile(config = process.env['ARIES_CONFIG']): string | undefined {
+  return config ? resolve(config) : findConfig(process.cwd())
+}
+
 /** The keys from ARIES_CLUSTER_KEY, then those in the configuration that this user can read. */
 export function localKeys(config = process.env['ARIES_CONFIG']): KeySource {
   return async () => {
     const given = process.env['ARIES_CLUSTER_KEY']
-    const file = config ? resolve(config) : findConfig(process.cwd())
+    const file = localConfigFile(config)
     const { readKeys } = await import('../../config/read-keys.ts')
     const found = file === undefined ? { keys: [] } : await readKeys(file)
     return { ...found, keys: [...(given ? keysOf(given) : []), ...found.keys] }
