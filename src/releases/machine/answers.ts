@@ -62,6 +62,9 @@ const JSON_STEPS: {
 } = {
   state: (follower, { asksStore }) => stateOf(follower, asksStore),
   newer: ({ ledger }, { version }) => (rankOf(ledger) > version ? { ledger } : {}),
+  past: async ({ folder }, { release }) => ({
+    worksInRelease: (await folder.summaryOf(release)).worksInRelease === true,
+  }),
   heartbeat: (follower, { token, isOver }) => ({ replacedBy: heartbeat(follower, token, isOver) }),
   decide: async (follower, { ledger, asksStore }) => ({
     isWritten: await follower.copy.decide(ledger ?? malformed(), asksStore),
@@ -94,7 +97,7 @@ const STREAM_STEPS: Readonly<
   >
 > = {
   offer: async ({ folder, copy }, release, body) =>
-    jsonAnswer(await folder.offer(release, body, copy.record)),
+    jsonAnswer(await folder.offer(release, body, copy.record, { worksInRelease: true })),
   fill: async ({ folder }, release, body) => jsonAnswer(await folder.fill(release, body)),
   manifest: async ({ folder }, release) => new RawAnswer(folder.manifestOf(release), BYTES),
   send: async ({ folder }, release, body) => new RawAnswer(folder.contentsOf(release, body), BYTES),

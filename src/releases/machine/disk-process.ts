@@ -54,7 +54,8 @@ async function assets(): Promise<string[]> {
 
 async function work(): Promise<object> {
   try {
-    if (job === 'offer') return draft.begin(await wholeInput(), oldReleases)
+    if (job === 'offer' || job === 'offer-stored')
+      return draft.begin(await wholeInput(), oldReleases, job === 'offer')
     if (job === 'verify') return { path: changedFile(folder, release) }
     if (job === 'assets') return { assets: await assets() }
     if (job === 'fill') await draft.fill(input())

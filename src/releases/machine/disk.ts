@@ -24,8 +24,8 @@ import { makeRoom, objectOf, readJson, remove, unless } from './room.ts'
 export interface Summary extends Omit<Manifest, 'entries'> {
   readonly codeHash: string
   readonly addOnProblem?: string | undefined
-  /** Absent in stored data of 0.7.0 to 0.9.0, whose configuration has chosen the working directory. */
-  readonly worksInRelease?: true
+  /** Absent if the release was pushed to 0.7.0 to 0.9.0, where its configuration has chosen the working directory. */
+  readonly worksInRelease?: boolean
 }
 
 /** A commit of the store waits for all that is being flushed to its disk, so the files are flushed in small parts. */
@@ -34,6 +34,7 @@ const CHUNK = Buffer.allocUnsafe(256 * 1024)
 
 interface Progress {
   readonly release: string
+  readonly worksInRelease: boolean
   readonly missing: readonly number[]
   /** How many of them have arrived. */
   readonly done: number
@@ -54,10 +55,14 @@ export class Draft {
   }
 
   /** Builds as much of the release as the machine has. `oldReleases`: those that may give way, in that order. */
-  begin(text: Buffer, oldReleases: readonly string[]): Offer {
+  begin(text: Buffer, oldReleases: readonly string[], isNew: boolean): Offer {
     const manifest = parseManifest(text, this.#release)
     const target = join(this.#folder, this.#release)
     if (fs.existsSync(target) && !firstChanged(target, manifest)) return {}
+    // A repair does not change what the release has done, or the assets that it has withdrawn would return.
+    const worksInRelease = fs.existsSync(target)
+      ? readJson<Summary>(`${target}.summary`).worksInRelease === true
+      : isNew
     this.discard()
     fs.mkdirSync(join(this.#folder, 'objects'), { recursive: true })
     const files = new Map(manifest.entries.filter(isFile).map((each) => [objectOf(each), each]))
@@ -83,9 +88,14 @@ export class Draft {
     }
     for (const [path, , , target] of linksOf(manifest))
       fs.symlinkSync(target, `${this.#draft}/${path}`)
-    const progress = { release: this.#release, missing: [...missing.values()], done: 0 }
+    const progress = {
+      release: this.#release,
+      worksInRelease,
+      missing: [...missing.values()],
+      done: 0,
+    }
     fs.writeFileSync(`${this.#draft}.manifest`, text)
-    if (missing.size === 0) this.#complete(manifest, [])
+    if (missing.size === 0) this.#complete(manifest, [], progress)
     else fs.writeFileSync(`${this.#draft}.progress`, JSON.stringify(progress))
     return missing.size === 0 ? {} : { missing: progress.missing }
   }
@@ -126,7 +136,7 @@ export class Draft {
       refuse(
         `the connection has ended while ${missing[done]![0]} was being sent; check the network, and push again`,
       )
-    if (done === missing.length) this.#complete(manifest, missing, hasFlushFailed)
+    if (done === missing.length) this.#complete(manifest, missing, { ...progress, hasFlushFailed })
     else fs.writeFileSync(progressFile, JSON.stringify({ ...progress, done, hasFlushFailed }))
   }
 
@@ -134,7 +144,8 @@ export class Draft {
     for (const ending of ['.progress', '.manifest', '.summary', '']) remove(this.#draft + ending)
   }
 
-  #complete(manifest: Manifest, arrived: readonly Entry[], hasFlushFailed = false): void {
+  #complete(manifest: Manifest, arrived: readonly Entry[], progress: Progress): void {
+    const { worksInRelease, hasFlushFailed } = progress
     const { entries, ...paths } = manifest
     const inDraft = ([path]: Entry): string => `${this.#draft}/${path}`
     const firsts = new Map(arrived.map((entry) => [this.#objectOf(entry), entry]))
@@ -146,7 +157,7 @@ export class Draft {
       ...paths,
       codeHash: codeHashOf(manifest),
       addOnProblem: addOnProblem(this.#draft, entries),
-      worksInRelease: true,
+      ...(worksInRelease && { worksInRelease }),
     }
     fs.writeFileSync(`${this.#draft}.summary`, JSON.stringify(summary))
     const folders = [this.#draft, ...entries.filter(([, kind]) => kind === 'folder').map(inDraft)]

@@ -149,8 +149,16 @@ export class ReleaseFolder {
     return child.stdout
   }
 
-  /** Old releases give way if the disk is too full. `own`: the record of this member, which the disk may not have. */
-  async offer(release: string, manifest: Readable, own?: MemberRecord): Promise<Offer> {
+  /**
+   * Old releases give way if the disk is too full. `own`: the record of this member, which the disk may not have.
+   * `worksInRelease`: see `Summary`.
+   */
+  async offer(
+    release: string,
+    manifest: Readable,
+    own?: MemberRecord,
+    { worksInRelease = false } = {},
+  ): Promise<Offer> {
     const present = await this.releases()
     const records = await this.#records(own)
     const needed = [release, ...records.flatMap((each) => inUse(each, neededReleases))]
@@ -158,7 +166,7 @@ export class ReleaseFolder {
     const age = (name: string): number =>
       newestFirst.includes(name) ? newestFirst.indexOf(name) : newestFirst.length
     const old = present.filter((each) => !needed.includes(each)).sort((a, b) => age(b) - age(a))
-    return this.#onDraft('offer', release, manifest, old)
+    return this.#onDraft(worksInRelease ? 'offer' : 'offer-stored', release, manifest, old)
   }
 
   /** A file of the release that is no longer as it was pushed. */

@@ -82,9 +82,13 @@ async function fromAnyPeer(
     if (isHere()) return undefined
     const client = new StepClient(peer, keys, 'brief')
     try {
-      await client.call('newer', { version: Number.MAX_SAFE_INTEGER }, ASK_MS)
+      const past = await client.call('past', { release }, ASK_MS).catch((error: unknown) => {
+        // A running member of 0.9.0 lacks this step, so the release counts as one of that version.
+        if (toAriesError(error).code !== 'ARIES_E_BAD_REQUEST') throw error
+        return { worksInRelease: false }
+      })
       const manifest = await client.stream('manifest', { release })
-      const { missing } = await folder.offer(release, manifest, record)
+      const { missing } = await folder.offer(release, manifest, record, past)
       if (missing) {
         const wanted = JSON.stringify(missing)
         await folder.fill(release, await client.stream('send', { release }, wanted))

@@ -112,6 +112,8 @@ export interface Steps {
   state(input: { asksStore?: boolean }): MemberState
   /** `version`: `rankOf` the ledger that the caller has. */
   newer(input: { version: number }): { ledger?: Ledger }
+  /** What a machine that fetches the release cannot tell from its files. See `Summary`. */
+  past(input: { release: string }): { worksInRelease: boolean }
   /** `replacedBy`: who has begun another push or rollback since. */
   heartbeat(input: { token: string; isOver?: boolean }): { replacedBy?: string | undefined }
   /** The compare-and-set. With `asksStore`, a member that has no store any more refuses. */
