@@ -385,6 +385,7 @@ export function nodeParts(
   const staysAwake = (name: string): boolean => {
     const options = classes().get(name)
     if (options === undefined) return false
+    // Only the loaded module shows whether the class is an application. A plain worker merely opens earlier.
     return options.sleepAfterMs === 0 || options.lifecycle === 'stop-first' || hasStandby(options)
   }
   const takeover = new Takeover({ store, ownership, placer, log, world, staysAwake })
