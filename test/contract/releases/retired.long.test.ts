@@ -110,6 +110,21 @@ await step('a rollback asks if the code has had the directory of the member', as
   t.match(await status(), `release ${without}: its tasks and workers work in the release`)
 })
 
+await step('a new machine learns from its peer which releases are old', async (t) => {
+  const nodeNote = /n1: release \w+: its tasks and workers work in the release/
+  const replaceNode = async (machine: string): Promise<void> => {
+    fleet.setUp(machine, { 'cluster.yaml': CLUSTER })
+    await fleet.start(machine, 'n1', nodeAdmin)
+    await until('the node is ready', () => isOk(nodeAdmin, '/readyz'), PATIENCE_MS)
+    await until('the task runs', () => isOk(web, '/'), PATIENCE_MS)
+  }
+  await replaceNode('b')
+  t.match(await status(), nodeNote)
+  await push({ log: { level: 'warn' } })
+  await replaceNode('c')
+  t.notMatch(await status(), 'work in the release')
+})
+
 await step('`aries restart` does not change the working directory under 0.9.0', async (t) => {
   // The admin port as 0.9.0 has it, whose status lacks `release`. It passes on no change of a member.
   const old = createServer(async (request, response) => {
