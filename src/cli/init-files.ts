@@ -27,7 +27,7 @@ export const SHARED_FILES: Readonly<Record<string, string>> = {
   '.gitignore': 'node_modules/\ndata/\n',
   'tsconfig.json': `{
   "compilerOptions": {
-    "module": "nodenext", "target": "es2024", "lib": ["es2024"], "types": ["node"], "strict": true,
+    "module": "nodenext", "target": "esnext", "lib": ["esnext"], "types": ["node"], "strict": true,
     "noEmit": true, "skipLibCheck": true, "allowImportingTsExtensions": true,
     "erasableSyntaxOnly": true, "verbatimModuleSyntax": true
   }

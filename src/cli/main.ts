@@ -18,7 +18,8 @@ if (args[0] === 'front' && args.includes(SUPERVISE) && process.platform !== 'win
   const { Keeper } = await import('../front/handover/keeper.ts')
   // Each front inherits the variables of the keeper, and must know which of them have come from the environment file.
   const { currentEnvironment } = await import('../config/environment.ts')
-  await currentEnvironment()
+  // The front reports a file that is garbled.
+  await currentEnvironment().catch(() => undefined)
   process.exitCode = await new Keeper(args.filter((arg) => arg !== SUPERVISE)).run()
 } else {
   const { runCommand } = await import('./command-line.ts')

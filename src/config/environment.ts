@@ -4,7 +4,7 @@ import { readFile } from 'node:fs/promises'
 import { resolve } from 'node:path'
 import { follow, ENVIRONMENT_FILE as NAME, valuesIn } from '../base/environment-file.ts'
 import { reasonOf } from '../base/files.ts'
-import { cleanValue, decodeText } from '../base/text.ts'
+import { cleanValue, decodeText, EncodingError } from '../base/text.ts'
 import type { CodeStart } from './schema/push.ts'
 import type { Environment } from './text/interpolate.ts'
 
@@ -63,7 +63,10 @@ export async function currentEnvironment(): Promise<Environment> {
   // A garbled value is refused where it is used.
   const bytes = await readFile(file).catch(() => undefined)
   if (bytes === undefined) return process.env
-  lastValues = valuesIn(decodeText(bytes))
+  const text = decodeText(bytes)
+  // Its names are garbled, too, so the file would seem empty.
+  if (text.includes('\0')) throw new EncodingError(file, '')
+  lastValues = valuesIn(text)
   process.env[ORIGINS] ??= JSON.stringify(originsOf(lastValues))
   const exported = exportedNow()?.values ?? {}
   follow(['PGUSER', 'PGPASSWORD'].filter((name) => name in exported))

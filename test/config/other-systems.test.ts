@@ -1,6 +1,7 @@
 import t, { type Test } from 'tap'
 import { useCloudflarePlatform } from '../../src/cli/members/platform.ts'
 import type { CloudflareProject } from '../../src/cloudflare/wrangler/project.ts'
+import { currentEnvironment } from '../../src/config/environment.ts'
 import { findConfig } from '../../src/config/find.ts'
 import { loadConfig } from '../../src/config/load.ts'
 import type { Config } from '../../src/config/schema.ts'
@@ -94,6 +95,16 @@ t.test('a file whose values would be garbled is refused with its line', async (t
     await t.rejects(load(t, { [name]: unmarked }), { message: /without a byte-order mark/ }, name)
   }
 })
+
+t.test(
+  'an environment file in UTF-16 without a mark is refused, and not taken as empty',
+  async (t) => {
+    const folder = t.testdir({ environment: utf16('A=1').subarray(2) })
+    process.env['ARIES_ENVIRONMENT_FILE'] = `${folder}/environment`
+    t.teardown(() => void delete process.env['ARIES_ENVIRONMENT_FILE'])
+    await t.rejects(currentEnvironment(), { message: /environment:1: .*without a byte-order mark/ })
+  },
+)
 
 t.test('secrets in files have the values that dotenv gives them', async (t) => {
   const lines = [

@@ -22,13 +22,15 @@ const LOG = [
   'thread-stream',
 ]
 const MSGPACK = ['detect-libc', 'msgpackr', 'msgpackr-extract', 'node-gyp-build-optional-packages']
+/** All of them read files of users. The build keeps only its decoder. */
+const TEXT = '@exodus/bytes'
 
 const WANTED: Readonly<Record<string, readonly string[]>> = {
-  'node/run-node.ts': [],
-  'front/run-front.ts': LOG,
-  'front/shards/shard.ts': [...LOG, ...MSGPACK, 'ws'],
+  'node/run-node.ts': [TEXT],
+  'front/run-front.ts': [TEXT, ...LOG],
+  'front/shards/shard.ts': [TEXT, ...LOG, ...MSGPACK, 'ws'],
   'gossip/gossip.ts': [],
-  'host/host.ts': [...MSGPACK, 'croner', 'undici'],
+  'host/host.ts': [TEXT, ...MSGPACK, 'croner', 'undici'],
 }
 
 for (const [file, packages] of Object.entries(WANTED)) {

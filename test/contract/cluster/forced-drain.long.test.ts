@@ -126,12 +126,13 @@ t.test('an ordinary drain of a node without the store lets its tasks finish', as
   await withNewIncarnation(async () => {
     relay.cut()
     await until('n1 has given up', async () => (await memberOf('n1')).incarnation === 0, 120_000)
-    await command('drain', 'n1')
+    const drain = command('drain', 'n1')
     await until('the front knows of the drain', async () => (await memberOf('n1')).draining)
     await app.task('task').run(() => 0)
     app.open('running')
     t.equal((await answer).status, 200)
     t.same(app.notes('running'), ['running'], 'the front has not sent it again')
+    await drain
     relay.repair()
   })
   await command('undrain', 'n1')

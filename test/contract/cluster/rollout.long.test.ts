@@ -5,6 +5,7 @@ import t from 'tap'
 import { parse, stringify } from 'yaml'
 import { TestCluster } from '../../helpers/cluster.ts'
 import { until } from '../../helpers/until.ts'
+import { writeFiles } from '../../helpers/write-files.ts'
 
 const failsOn = (node: string): string =>
   `if (process.env.TEST_NODE === '${node}') throw new Error('hunter2')\n`
@@ -98,7 +99,9 @@ t.test('an application counts by its files, and then by its last load', async (t
   t.match(cluster.logs(), "server.cjs:2: cannot find the module 'left-out'")
   t.equal(readFileSync(join(folder, 'runs'), 'utf8'), '', 'no probe has run the application')
 
-  writeFileSync(join(folder, 'server.cjs'), `throw new Error('DATABASE_URL is not set')`)
+  writeFiles(folder, {
+    'node_modules/left-out/index.js': `throw new Error('DATABASE_URL is not set')`,
+  })
   await until('the files show no fault', async () => (await failing()) === 0)
   await until('a visitor meets it', async () => (await ask(`${cluster.url}/app`)).startsWith('500'))
   await until('the node of that worker fails', async () => (await failing()) > 0)

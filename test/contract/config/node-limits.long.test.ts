@@ -25,8 +25,6 @@ const cluster = await TestCluster.start({
       leaseMs: '10m',
     },
     calls: { timeoutMs: 500, inFlightMax: 2 },
-    finishTimeoutMs: 100,
-    move: { turnBudgetMs: 200 },
     placement: { rebalanceIntervalMs: '1h' },
     classes: {
       'beside-node': { near: { node: 'n2' } },
@@ -64,20 +62,18 @@ t.test('a worker cannot send a longer message', async (t) => {
   t.strictSame(lengths, [100, 'refused'.length])
 })
 
-t.test('during a long turn, a full mailbox refuses requests and a move is aborted', async (t) => {
+t.test('during a long turn, a full mailbox refuses requests and a move waits', async (t) => {
   const { url, open, isReached } = await gate(t)
   const to = (await post('/limited/busy/')).text === 'n1' ? 'n2' : 'n1'
   const turn = post(`/limited/busy/wait?url=${url}`)
   await until('the turn has begun', isReached)
-  t.match(await cluster.post('/api/workers/limited/busy/move', { to }), {
-    body: { error: { code: 'ARIES_E_MOVE_ABORTED' } },
-  })
-  await until('the limit is logged', () => cluster.logs(10_000).includes('a move took too long'))
+  const move = cluster.post('/api/workers/limited/busy/move', { to })
   const others = [1, 2, 3].map(() => post('/limited/busy/'))
   t.match(await Promise.race(others), { status: 503, text: 'ARIES_E_OVERLOADED' })
   open()
   t.match(await turn, { status: 200 })
   await Promise.all(others)
+  t.match(await move, { body: { to } })
 })
 
 t.test('calls have a time limit, and a host has only so many at a time', async (t) => {

@@ -19,7 +19,7 @@ class Seat extends Scripted {
 
 const app = await ScriptedCluster.start(t, {
   nodes: 2,
-  workers: { own: Scripted, seat: Seat, desk: Scripted, game: Scripted },
+  workers: { own: Scripted, seat: Seat, desk: Scripted, game: Scripted, guest: Seat },
   config: {
     host: { requestTimeoutMs: 30_000 },
     classes: {
@@ -144,4 +144,17 @@ t.test('a worker whose host has crashed opens only where a place is free', async
   t.not(await crashItsHost(), node)
   await eventually('the third has the other place', () => third.add())
   t.has(await first.ask((self) => self.add()), { status: 503, code: 'ARIES_E_NO_NODE' })
+})
+
+t.test('a move is aborted when the host of its target crashes, and the worker stays', async (t) => {
+  const guest = app.worker('guest')
+  const node = await eventually('it opens', () => guest.run((self) => self.node))
+  const to = node === 'n1' ? 'n2' : 'n1'
+  await app.process('host', to)
+  const moving = app.cluster.post(`/api/workers/${guest.path}/move`, { to })
+  await app.noted(`stop ${guest.key}`)
+  await app.crash(to)
+  app.open(`stop ${guest.key}`)
+  t.match(await moving, { body: { error: { code: 'ARIES_E_MOVE_ABORTED' } } })
+  t.equal(await guest.run((self) => self.node), node)
 })

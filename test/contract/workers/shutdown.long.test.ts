@@ -1,7 +1,6 @@
 /** The end of the last node, with workers and tasks in the middle of their work. */
 import { readFileSync } from 'node:fs'
 import t from 'tap'
-import { isListening } from '../../helpers/ports.ts'
 import { note, Scripted, wait } from '../../helpers/scripted.ts'
 import { ScriptedCluster } from '../../helpers/scripted-cluster.ts'
 import { until } from '../../helpers/until.ts'
@@ -43,10 +42,11 @@ t.test('a node that stops finishes turns, tasks and their work, and loses nothin
   ])
   await app.noted('end', 4)
   await Promise.all(Array.from({ length: 50 }, () => relaxed.add()))
-  const { port } = await app.process('pool')
 
   const exited = cluster.terminate('n1')
-  await until('it takes no new connection', async () => !(await isListening(port)))
+  await until('it waits', async () =>
+    JSON.stringify(await cluster.get('/api/status')).includes('waits for running work'),
+  )
   app.open('end')
   t.same([await running, await exited, app.notes('finished')], [[1, 'waited'], 0, ['finished']])
 
