@@ -567,7 +567,7 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
     body: '{"nodes":["n1","n2"],"durationMs":60000}',
     errors: [...onNode, 'ARIES_E_TRIAL_RUNS'],
     params: ({
-      body: { nodes, durationMs, generation = 0, pace = 'patient', isForced, goesBack },
+      body: { nodes, durationMs, generation = 0, pace = 'patient', isForced, goesBack, release },
       knownNode,
     }): Plan => ({
       nodes: Array.isArray(nodes)
@@ -583,6 +583,7 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
         refuse(`pace must be one of ${PACES.join(', ')}, and patient with a trial`),
       ...(isForced === true &&
         (durationMs === 0 ? { isForced } : refuse('isForced needs "durationMs":0'))),
+      ...(typeof release === 'string' && { release }),
       ...(goesBack === true &&
         (durationMs === 0 ? { goesBack } : refuse('goesBack needs "durationMs":0'))),
       generation: wholeNumberOf(generation, 'generation must be a whole number: {"generation":2}'),

@@ -208,6 +208,8 @@ export interface Plan {
   readonly pace?: Pace
   /** Nodes that fail or lag are left behind. An urgent run also aborts all slow turns. */
   readonly isForced?: boolean
+  /** The pushed release that the nodes have staged. A node that has another one fails. */
+  readonly release?: string
   /** The code is older than the running code. */
   readonly goesBack?: boolean
 }

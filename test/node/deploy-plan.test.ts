@@ -120,6 +120,11 @@ t.test('a new leader lets no node go on before all have reported', async (t) => 
   )
 })
 
+t.test('a trial goes on when the node is lost that has tried all stored states', async (t) => {
+  const info = { nodes, lostNodes: [], durationMs: 1_000, stage: 'share', migrated: [] }
+  t.ok(new Course(info as never).round([], ['n1'], 0).isChecked)
+})
+
 t.test('no worker moves before a node has tried all stored states', async (t) => {
   t.equal(run({}, { ...ROOMS, ownStatesOnly: true }).steps, 'starting')
 })

@@ -106,6 +106,8 @@ export class Course {
   }
 
   get #isChecked(): boolean {
+    // A later leader has no report of the node that has tried all states if that node is lost.
+    if (this.#info.stage !== 'starting') return true
     return [...this.#reports.values()].some(({ release }) => release && !release.ownStatesOnly)
   }
 

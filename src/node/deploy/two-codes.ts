@@ -36,7 +36,7 @@ export type TwoCodesDeps = Pick<
 >
 
 interface TwoCodesInit {
-  readonly plan: Pick<TrialInfo, 'id' | 'durationMs' | 'pace' | 'goesBack'>
+  readonly plan: Pick<TrialInfo, 'id' | 'durationMs' | 'pace' | 'release' | 'goesBack'>
   readonly rollout: Rollout
   readonly config: () => Config
   /** Tells the fronts of `trialPool`. */
@@ -140,6 +140,9 @@ export class TwoCodes {
     const { commands } = rollout
     // A trial compares the new code with the running old code.
     if (observer) await hosts.started()
+    const { release } = this.#init.plan
+    if (release !== undefined && release !== this.#init.config().release)
+      this.#fail(`it has given up the release ${release}, because it did not hear from the command`)
     const { host, pool, migrated } = await rollout.start(ownStatesOnly)
     this.#host = host
     this.#pool = pool

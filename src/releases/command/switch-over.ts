@@ -19,7 +19,7 @@ import type { Reached } from './cluster.ts'
 import { tryOnFront } from './front-trial.ts'
 import { isStagedForCode, type Staging } from './staging.ts'
 
-type Terms = Pick<Plan, 'durationMs' | 'pace' | 'isForced' | 'goesBack'>
+type Terms = Pick<Plan, 'durationMs' | 'pace' | 'isForced' | 'release' | 'goesBack'>
 
 export class SwitchOver {
   /** Whether the nodes may have written the ledger, as they do before a migration. */
@@ -80,6 +80,7 @@ export class SwitchOver {
       durationMs,
       pace: isUrgent ? 'urgent' : 'patient',
       isForced: cluster.isForced && durationMs === 0,
+      release: plan.release,
       goesBack: plan.goesBack === true,
     }
     this.hasDeployed = true

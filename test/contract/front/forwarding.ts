@@ -22,8 +22,13 @@ export function post(path: string, ...lines: string[]): string {
 }
 
 /** Upstreams get nothing but the requests of the test, and stay in use whatever they do. The second listener has no HTTP/2. */
-export function frontOf(routes: readonly object[], front: object = {}): Promise<TestFront> {
+export function frontOf(
+  routes: readonly object[],
+  front: object = {},
+  settings?: object,
+): Promise<TestFront> {
   return sharedFront({
+    ...settings,
     listeners: [true, false].map((http2) => ({ http: '127.0.0.1:0', http2 })),
     routes: [{ path: '/mark', respond: { body: 'mark' } }, ...routes],
     front,
@@ -45,10 +50,15 @@ export function replying(body: string, front?: object) {
 }
 
 /** A request for `/0` goes to the first one, and so on. */
-export function frontToEach(upstreams: readonly { readonly url: string }[], front?: object) {
+export function frontToEach(
+  upstreams: readonly { readonly url: string }[],
+  front?: object,
+  settings?: object,
+) {
   return frontOf(
     upstreams.map(({ url }, i) => ({ path: `/${i}`, upstreams: [url] })),
     front,
+    settings,
   )
 }
 

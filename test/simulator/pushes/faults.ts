@@ -8,6 +8,7 @@ import { type PushWorld, STORE } from './world.ts'
 
 export const FAULTS = [
   'crash',
+  'crashed leader',
   'power cut',
   'new machine',
   'partition',
@@ -75,6 +76,7 @@ export class Faults {
     say(`FAULT ${fault}`)
     const strikes: Record<Fault, () => void> = {
       crash: () => this.#crash([machine]),
+      'crashed leader': () => this.#crashLeader(machines),
       'power cut': () => this.#crash(machines),
       'new machine': () => this.#replace(machine),
       partition: () => this.#cut(some, names),
@@ -110,6 +112,16 @@ export class Faults {
     if (this.#store?.dead === false) return
     this.#store = new VirtualProcess(this.#world.clock, STORE, STORE)
     this.#world.network.listen(this.#store)
+  }
+
+  /** Waits for a run that has left its first stage. */
+  #crashLeader(machines: readonly Machine[], triesLeft = 50): void {
+    const runs = machines.flatMap(({ member }) => member?.node?.runs.infos ?? [])
+    const { leader } = runs.find(({ stage, isOver }) => !isOver && stage !== 'starting') ?? {}
+    const running = machines.filter(({ id, member }) => id === leader && member)
+    if (running.length > 0) this.#crash(running)
+    else if (triesLeft > 0)
+      this.#world.clock.after(200, () => this.#crashLeader(machines, triesLeft - 1))
   }
 
   #crash(machines: readonly Machine[]): void {

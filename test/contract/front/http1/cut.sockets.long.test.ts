@@ -36,7 +36,7 @@ async function checkCuts(
   cut?: (front: TestFront) => Promise<unknown>,
 ) {
   const origins = await Promise.all(Object.values(HEADS).map((head) => pouring(t, head)))
-  const front = await frontToEach(origins, limits)
+  const front = await frontToEach(origins, limits, { finishTimeoutMs: 200 })
   const clients = await Promise.all(origins.map((_, i) => stuck(t, front.port, oldGet(`/${i}`))))
   await cut?.(front)
   for (const [i, name] of Object.keys(HEADS).entries()) {
