@@ -86,6 +86,9 @@ export class Passages {
       if (failed === undefined) return open
       throw new Error(failed === 'passing' ? NOT_PASSED : `at ${peer}, ${NOT_SERVED}`)
     } catch (thrown) {
+      // If `nft` has ended at once, this end has closed before the other front had opened its end.
+      if (!this.at(address) && link.isOpen)
+        link.port.tell('closePassage', { address, left: undefined })
       await this.close(address)
       throw thrown
     }
