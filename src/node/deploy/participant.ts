@@ -321,8 +321,9 @@ export class Participant {
   }
 
   #fail(error: unknown): void {
-    // A cancellation or the undo may be the cause.
-    if ((this.#isCancelled && !this.info.isFinal) || isUndoing(this.#stage)) return
-    this.#failure ??= toAriesError(error)
+    const failure = toAriesError(error)
+    // A cancellation or the undo may be the cause, but not of a state that does not fit.
+    const hasEnded = (this.#isCancelled && !this.info.isFinal) || isUndoing(this.#stage)
+    if (!hasEnded || isOfStates(failure.code)) this.#failure ??= failure
   }
 }
