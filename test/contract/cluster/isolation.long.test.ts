@@ -87,7 +87,7 @@ t.test('workers of a class with a process each', async (t) => {
     const { stdout } = await deploy(
       MODULE.replace('fetch', 'start() { throw new Error() }\n  fetch'),
     )
-    t.match(stdout, /stays on the old code with all workers: no worker of class alone starts/)
+    t.match(stdout, /stays on the old code with all workers: .*no worker of class alone starts/)
     t.match(await ask('a'), { pid: before[0]!.pid })
     t.match(await ask('b'), { pid: before[1]!.pid })
   })
