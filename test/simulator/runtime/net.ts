@@ -155,7 +155,8 @@ function installServer(): void {
       const { target, connected } = targetOf(args)
       const port = tcp!.listen(this, currentProcess()!, target.host, target.port)
       addresses.set(this, { address: target.host, family: 'IPv4', port })
-      if (connected) process.nextTick(connected)
+      if (connected) this.once('listening', connected)
+      process.nextTick(() => this.emit('listening'))
       return this
     },
     address(this: net.Server) {
