@@ -66,13 +66,13 @@ t.test('`auto` adds hosts under load, joins partners, and retires hosts at rest'
     return new Response(ReadableStream.from(rows()))
   }
   const downloads = await Promise.all(workers.map((worker) => fetch(worker.url(download))))
-  const areTogether = async () => new Set(await pidsOf(workers)).size === 1
-  await until('one host has all workers', areTogether, PATIENCE_MS)
-  // The downloads outlast the 30 s that a deploy would give them.
+  // The node is at rest meanwhile, but workers that send responses stay in their hosts.
   await sleep(34_000)
   app.open('export')
   for (const response of downloads) t.equal(await response.text().catch(String), 'first,last')
 
+  const areTogether = async () => new Set(await pidsOf(workers)).size === 1
+  await until('one host has all workers', areTogether, PATIENCE_MS)
   await runsHosts(app, 1)
   for (const guest of guests) {
     guest.heard.length = 0
