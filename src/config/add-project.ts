@@ -13,7 +13,6 @@ export async function addProject(
   document: ConfigDocument,
   env: Environment,
   { routes, tasks, classes }: CheckedRoutes,
-  isStored = false,
 ): Promise<ProjectParts | undefined> {
   const named = document.setting(PROJECT_SETTING)
   if (typeof named !== 'string') return undefined
@@ -24,7 +23,7 @@ export async function addProject(
   }
   const platform = await loadPlatform()
   const parts = await platform.read(
-    { file, env, otherClasses: classes, isStored },
+    { file, env, otherClasses: classes, isStored: document.isStored },
     document.problems,
   )
   if (parts === undefined) return undefined

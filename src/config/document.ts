@@ -56,6 +56,10 @@ export class ConfigDocument {
   fingerprint = 0
   /** Where relative paths of private keys and their certificates begin. */
   keysFolder: string
+  /** The file is of a release that a cluster has accepted, so it loads although a rule has become stricter since. */
+  isStored = false
+  /** What a stored release would be refused for as a new file. */
+  readonly upgradeNotes: string[] = []
 
   private constructor(file: string, text: string, problems: Problems) {
     this.file = file
@@ -154,6 +158,15 @@ export class ConfigDocument {
   /** Adds a problem with the value at `path`, or with its key. */
   add(path: KeyPath, words: string, part?: 'key'): void {
     this.problems.addAt(this.file, this.locate(path, part), words, path)
+  }
+
+  /**
+   * Like `add`, for a rule that an earlier version did not have. Nobody can edit a stored release, so it gets a warning
+   * and loads. The caller has to give it the safe behaviour where there is one.
+   */
+  addUnlessStored(path: KeyPath, words: string, part?: 'key'): void {
+    if (this.isStored) this.upgradeNotes.push(`${formatPath(path)}: ${words}`)
+    else this.add(path, words, part)
   }
 
   /** The position of the value at `path`, or of its parent if it is absent. */

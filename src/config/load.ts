@@ -53,7 +53,7 @@ interface LoadOptions {
   readonly fingerprints?: Map<string, string>
   /** Texts to use in place of files, by absolute path. `${VAR}` is not replaced in them. */
   readonly texts?: ReadonlyMap<string, string>
-  /** The file is of a release that a cluster has accepted, so it loads although a rule has become stricter since. */
+  /** See `ConfigDocument`. */
   readonly isStored?: boolean
   /** Set if the file belongs to a pushed release, which has neither data nor secrets. */
   readonly machine?: {
@@ -92,7 +92,8 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
   const { machine } = options
   const dataPath: DataPath = machine?.dataPath ?? ((path) => resolve(folder, path))
   if (machine) document.keysFolder = machine.keysFolder
-  const upgradeNotes = removeRetiredSettings(document, options)
+  document.isStored = options.isStored ?? false
+  removeRetiredSettings(document)
   const valid = validate(configSchema, document)
   const named = document.setting('map')
   const mapFile = resolve(
@@ -111,7 +112,7 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
   const userFiles = new UserFiles(document)
   const routes = await checkRoutes(document, backends, userFiles)
   for (const each of userFiles.fingerprints) options.fingerprints?.set(...each)
-  const added = await addProject(document, env, routes, options.isStored)
+  const added = await addProject(document, env, routes)
   const project = added?.project
   for (const each of project?.files ?? []) {
     options.fingerprints?.set(each, await fileFingerprint(each))
@@ -173,6 +174,7 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
     ...backends.warnings,
     ...userFiles.warnings,
   )
+  const upgradeNotes = [...new Set(document.upgradeNotes)]
   const { key: _key, keyFile: _keyFile, ...settings } = parsed
   return {
     ...settings,

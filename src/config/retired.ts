@@ -5,7 +5,7 @@
 import { ConfigDocument } from './document.ts'
 import { valueAt } from './issues.ts'
 import { isProjectFile } from './project.ts'
-import { formatPath, type KeyPath, Problems } from './text/problems.ts'
+import { type KeyPath, Problems } from './text/problems.ts'
 
 type RetiredSetting = {
   /** `*` stands for each name of a section. */
@@ -61,13 +61,9 @@ const RETIRED_SETTINGS: readonly RetiredSetting[] = [
 
 /**
  * Takes the retired settings out of a document, so that the schema does not meet them. One that asks for something
- * that Aries does not do is a problem of the document. For a stored release, a note on it is returned instead.
+ * that Aries does not do is a problem of the document. A stored release only gets a note.
  */
-export function removeRetiredSettings(
-  document: ConfigDocument,
-  { isStored = false } = {},
-): string[] {
-  const notes: string[] = []
+export function removeRetiredSettings(document: ConfigDocument): void {
   for (const setting of RETIRED_SETTINGS) {
     const { behaviour, step } = setting
     for (const path of pathsIn(document.data, setting.path)) {
@@ -78,13 +74,11 @@ export function removeRetiredSettings(
         'harmlessValue' in setting && (value === setting.harmlessValue || value.includes('${'))
       if (!isHarmless) {
         const words = `${'retiredValue' in setting ? `\`${value}\` ` : ''}is retired, and ${behaviour}; ${step}`
-        if (isStored) notes.push(`${formatPath(path)}: ${words}`)
-        else document.add(path, words)
+        document.addUnlessStored(path, words)
       }
       document.remove(path)
     }
   }
-  return notes
 }
 
 /** A line for each retired setting that the file is refused for. Its other problems and its variables do not count. */
