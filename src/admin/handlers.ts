@@ -56,6 +56,8 @@ export interface HandlerDeps {
   readonly checkCode?: () => Promise<readonly string[]>
   /** Only on a front: replaces it with a new process and resolves with that process's pid. */
   readonly replace?: () => Promise<number>
+  /** Only on a front: rejects if a new process would not start. */
+  readonly checkRestart?: () => Promise<void>
   /** Only on a front: adds responses that a replaced process has cut to its metrics. */
   readonly countCutResponses?: (count: number) => void
   /** Only on a front: takes the report of a replaced process. */
@@ -95,6 +97,7 @@ export function handlersOf(
     requests,
     overview,
     replace,
+    checkRestart,
     countCutResponses,
     countReplaced,
     setDeadline,
@@ -210,6 +213,11 @@ export function handlersOf(
     frontDeadline: ({ id, ...order }) => {
       if (!setDeadline || id !== view.self.id) refuse(`"${id}" is not this front`)
       setDeadline(order)
+      return {}
+    },
+    checkFrontRestart: async ({ id }) => {
+      if (!checkRestart || id !== view.self.id) refuse(`"${id}" is not this front`)
+      await checkRestart()
       return {}
     },
     restartFront: async ({ id }) => {

@@ -67,6 +67,9 @@ const onWorker: readonly ErrorCode[] = [
   'ARIES_E_WORKER_UNKNOWN',
   'ARIES_E_NODE_UNREACHABLE',
 ]
+/** The check before a restart starts a process, and gives it 30 s. */
+const RESTART_CHECK_MS = 40_000
+
 const onNode: readonly ErrorCode[] = [
   'ARIES_E_BAD_REQUEST',
   'ARIES_E_NODE_UNKNOWN',
@@ -617,10 +620,26 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
     errors: ['ARIES_E_BAD_REQUEST', 'ARIES_E_RELEASE_REFUSED', 'ARIES_E_PUSH_RUNS'],
     upload: 'application/x-aries-release',
   }),
+  checkRestart: operation({
+    http: 'POST /api/nodes/{id}/check',
+    place: 'named-node',
+    timeoutMs: RESTART_CHECK_MS,
+    does: 'Lets the installed version of Aries check the configuration of a node.',
+    answers: answer<Empty>('An empty object, if the node would start again.'),
+    errors: [...onNode, 'ARIES_E_CONFIG'],
+  }),
+  checkFrontRestart: operation({
+    http: 'POST /api/fronts/{id}/check',
+    place: 'member',
+    does: 'The same for this front, on its own admin port.',
+    answers: answer<Empty>('An empty object, if the front would start again.'),
+    errors: ['ARIES_E_BAD_REQUEST', 'ARIES_E_CONFIG'],
+  }),
   restart: operation({
     http: 'POST /api/nodes/{id}/restart',
     place: 'named-node',
-    does: 'Restarts a node: it moves its workers to other nodes, shuts down gracefully and starts again. Responds at once.',
+    timeoutMs: RESTART_CHECK_MS,
+    does: 'Restarts a node: it moves its workers to other nodes, shuts down gracefully and starts again. Responds before it stops.',
     answers: answer<Empty>(
       'An empty object. The node is back when its `incarnation` in `/api/cluster` has increased.',
     ),

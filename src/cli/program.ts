@@ -226,6 +226,12 @@ function addReading(program: AriesCommand): void {
     .addOption(CONFIG)
     .addOption(MAP)
     .addOption(ENVIRONMENT)
+    .addOption(
+      new Option(
+        '--member <role>',
+        'check only what it needs to start, and load no module',
+      ).choices(['front', 'node']),
+    )
     .addOption(JSON_OPTION)
     .notes(`
 Also checks, as the current user on this machine, that certificates are readable, that the store file
@@ -417,8 +423,10 @@ See docs/reference/deploys.md.`)
       'ids of nodes and fronts (default: all live nodes, and fronts that share addresses)',
     )
     .addOption(FINISH_TIMEOUT)
+    .option('--dry-run', 'only check that the members would start again')
     .notes(`
-For a new version of Aries or Node.js, or settings that need a restart. Each node is drained first, and
+For a new version of Aries or Node.js, or settings that need a restart. The installed version checks the
+configuration of each member first, and if it refuses one, none is touched. Each node is drained, and
 must be ready again before the next one restarts. Ctrl-C cancels and leaves the current node in use.
 Workers that no other node can take stay: their clients stay connected and wait until the node is back.
 A front hands its listening sockets to a new process, and its clients move to that process: see

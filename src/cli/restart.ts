@@ -9,7 +9,7 @@ import { AriesError, toAriesError } from '../base/errors.ts'
 import { VERSION } from '../base/version.ts'
 import type { NodeStatusInfo } from '../wire/rpc.ts'
 import { type AdminClient, changing, withMember } from './admin/client.ts'
-import { localConfigFile, localKeys, localOrMemberKeys } from './admin/cluster-keys.ts'
+import { localKeys, localOrMemberKeys } from './admin/cluster-keys.ts'
 import { withDeadline } from './admin/deadline.ts'
 import { nodesInOrder } from './admin/node-order.ts'
 import { watchResponses } from './admin/running-work.ts'
@@ -93,8 +93,12 @@ export interface RestartReport {
   readonly ms: number
 }
 
+interface RestartOptions extends FinishOptions {
+  readonly dryRun?: boolean
+}
+
 /** `aries restart [member…]`: resolves with the exit code, 1 when a member failed. */
-export function restart(named: readonly string[], options: FinishOptions): Promise<number> {
+export function restart(named: readonly string[], options: RestartOptions): Promise<number> {
   const isAddressed = (member: ClusterMember, cluster: ClusterInfo): boolean =>
     named.length > 0
       ? named.includes(member.id)
@@ -109,14 +113,14 @@ export function restart(named: readonly string[], options: FinishOptions): Promi
 /** Prints each report as it arrives, or with `--json` all at the end. Resolves with the exit code. */
 async function restartAndReport(
   named: readonly string[],
-  options: FinishOptions,
+  options: RestartOptions,
   cancelSignal: AbortSignal,
 ): Promise<number> {
   ignoreClosedOutput()
   const reports = await changing(options, async (client) => {
     const done: RestartReport[] = []
     const remarkOnResponses = await watchResponses(client)
-    for await (const report of restartAll(client, options.admin, named, cancelSignal)) {
+    for await (const report of restartAll(client, options, named, cancelSignal)) {
       if (!options.json) print(reportText(report))
       done.push(report)
     }
@@ -129,7 +133,7 @@ async function restartAndReport(
 
 async function* restartAll(
   client: AdminClient,
-  admin: string,
+  { admin, dryRun }: RestartOptions,
   named: readonly string[],
   cancelSignal: AbortSignal,
 ): AsyncGenerator<RestartReport> {
@@ -144,8 +148,9 @@ async function* restartAll(
     remark(`nothing was restarted; to replace fronts, name them: aries restart ${others.join(' ')}`)
   }
   const ids = named.length === 0 ? [...valid, ...fronts.keys()] : named
-  if (cluster.release === undefined) await mustHaveNoRetiredSetting(client, ids)
+  if (cluster.release === undefined) await mustStartAgain(client, ids, fronts)
   else await mustKeepWorkingDirectory(client, admin, cluster.release, valid)
+  if (dryRun) return remark(`nothing speaks against a restart of ${ids.join(', ')}`)
   // A member that a broken restart has left drained could not take the workers or addresses of the others.
   const leftOver = (await leftDrained(client, cluster)).filter((id) => ids.includes(id))
   for (const id of new Set([...leftOver, ...ids])) {
@@ -160,28 +165,37 @@ async function* restartAll(
 }
 
 /** The members among `ids` that run 0.9.0. */
-async function oldMembers(client: AdminClient, ids: readonly string[]): Promise<string[]> {
-  return (await client.call('status'))
-    .filter(({ id, release }) => ids.includes(id) && release === undefined)
-    .map(({ id }) => id)
+async function oldMembers(client: AdminClient, ids: readonly string[]): Promise<NodeStatusInfo[]> {
+  const statuses = await client.call('status')
+  return statuses.filter(({ id, release }) => ids.includes(id) && release === undefined)
 }
 
-/**
- * A running member of 0.9.0 checks its file by its own rules, and would stop for a start that fails. It does not tell
- * which file that is, so the file that this command finds stands for it.
- */
-async function mustHaveNoRetiredSetting(
+/** Throws if the installed version would refuse the files of one of the members. */
+async function mustStartAgain(
   client: AdminClient,
   ids: readonly string[],
+  fronts: ReadonlyMap<string, ClusterMember>,
 ): Promise<void> {
-  const file = localConfigFile()
-  if (file === undefined) return
-  const { refusedRetiredSettings } = await import('../config/retired.ts')
-  const lines = await refusedRetiredSettings(file)
-  const old = lines.length === 0 ? [] : await oldMembers(client, ids)
-  if (old.length === 0) return
-  const why = `nothing was restarted, because ${old.join(', ')} would not start from this configuration after the upgrade`
-  throw new AriesError('ARIES_E_CONFIG', [why, ...lines].join('\n  '))
+  const old = await oldMembers(client, ids)
+  if (old.length > 0) await (await import('./old-member-check.ts')).checkOldMembers(old)
+  const refusals = ids.map(async (id) => {
+    const front = fronts.get(id)
+    try {
+      if (front) await withMember(front, (own) => own.call('checkFrontRestart', { id }))
+      else await client.call('checkRestart', { id })
+      return []
+    } catch (thrown) {
+      // A member that gives no verdict fails later, at its turn, or is of 0.9.0.
+      const { code, message } = toAriesError(thrown)
+      return code === 'ARIES_E_CONFIG' ? [{ id, message }] : []
+    }
+  })
+  const byMessage = Map.groupBy((await Promise.all(refusals)).flat(), ({ message }) => message)
+  const lines = Array.from(byMessage, ([message, members]) => {
+    return `${members.map(({ id }) => id).join(', ')} would not start again: ${message}`
+  })
+  if (lines.length > 0)
+    throw new AriesError('ARIES_E_CONFIG', `nothing was restarted, because ${lines.join('\n')}`)
 }
 
 /** Throws if one of the nodes is a running 0.9.0 whose tasks or workers would get another working directory. */
@@ -192,7 +206,7 @@ async function mustKeepWorkingDirectory(
   nodes: ReadonlySet<string>,
 ): Promise<void> {
   if (nodes.size === 0) return
-  const oldNodes = await oldMembers(client, [...nodes])
+  const oldNodes = (await oldMembers(client, [...nodes])).map(({ id }) => id)
   if (oldNodes.length === 0) return
   const { keys } = await localOrMemberKeys(admin, localKeys())()
   if (keys.length === 0)

@@ -2,10 +2,9 @@
  * The settings that Aries 0.7.0 to 0.9.0 had, and that the schema lacks. The list opens stored data: a pushed release
  * contains its configuration, which nobody can edit.
  */
-import { ConfigDocument } from './document.ts'
+import type { ConfigDocument } from './document.ts'
 import { valueAt } from './issues.ts'
-import { isProjectFile } from './project.ts'
-import { type KeyPath, Problems } from './text/problems.ts'
+import type { KeyPath } from './text/problems.ts'
 
 type RetiredSetting = {
   /** `*` stands for each name of a section. */
@@ -79,15 +78,6 @@ export function removeRetiredSettings(document: ConfigDocument): void {
       document.remove(path)
     }
   }
-}
-
-/** A line for each retired setting that the file is refused for. Its other problems and its variables do not count. */
-export async function refusedRetiredSettings(file: string): Promise<string[]> {
-  if (isProjectFile(file)) return []
-  const document = await ConfigDocument.read(file, undefined, new Problems(file))
-  if (!document) return []
-  removeRetiredSettings(document)
-  return document.problems.lines
 }
 
 /** The paths of `data` that fit the pattern. */

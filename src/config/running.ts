@@ -25,8 +25,8 @@ export interface RunOptions {
   readonly config: Config
   /** Absolute path of `config/aries.yaml`. */
   readonly configFile: string
-  /** Reads the configuration from disk. Rejects with `ARIES_E_CONFIG` if it is not valid. */
-  readonly reload: () => Promise<Config>
+  /** Rejects with `ARIES_E_CONFIG` if the member would not start again from its files. */
+  readonly checkRestart: () => Promise<void>
   /** Resolves when the configuration on disk has been applied or rejected. */
   readonly refresh: () => Promise<void>
   /** Id of the front or node in the map. */

@@ -113,7 +113,7 @@ class RunningFront implements Running {
 
   constructor(
     member: ProcessMember,
-    { id, log, isDev, successor: command }: RunOptions,
+    { id, log, isDev, checkRestart, successor: command }: RunOptions,
     successor: Successor | undefined,
     inheritance: Inheritance | undefined,
   ) {
@@ -157,6 +157,7 @@ class RunningFront implements Running {
       traffic: () => this.#front.trafficCounts(),
       overview: () => this.#front.overview(),
       replace: () => this.#replace('admin API'),
+      checkRestart,
       countCutResponses: (count) => this.#front.countCutResponses(count),
       countReplaced: (report) => this.#countReplaced(report),
       setDeadline: (order) => {

@@ -67,6 +67,7 @@ export function createAdminServer<Figures>(
     | 'requests'
     | 'overview'
     | 'replace'
+    | 'checkRestart'
     | 'countCutResponses'
     | 'setDeadline'
     | 'countReplaced'

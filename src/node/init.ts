@@ -27,6 +27,8 @@ export interface NodeInit {
   readonly cutResponses?: number
   /** Shuts this node down in order and starts it again. */
   readonly restart: () => Promise<void>
+  /** Rejects if the node would not start again. */
+  readonly checkRestart: () => Promise<void>
   /** Resolves when the configuration on disk is in force, or refused. */
   readonly refreshConfig: () => Promise<void>
   /** Calls `register` when the node may use the store, and waits for that. Rejects when the node is stopped. */

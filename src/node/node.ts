@@ -56,7 +56,14 @@ export class Node {
     this.#parts = parts
     this.#rpc = new RpcServer(
       {
-        handlers: rpcHandlers({ ...parts, node: this, store, config, restart: init.restart }),
+        handlers: rpcHandlers({
+          ...parts,
+          node: this,
+          store,
+          config,
+          restart: init.restart,
+          checkRestart: init.checkRestart,
+        }),
         owners: ownerAnswers(parts),
         files: recoveryFiles(parts.recovery, world.clock),
         jobs: parts.jobs,

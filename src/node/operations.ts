@@ -37,6 +37,7 @@ export type CallDeps = NodeParts & {
   readonly store: Store
   readonly config: () => Config
   readonly restart: () => Promise<void>
+  readonly checkRestart: () => Promise<void>
 }
 
 type NodeFunctions = {
@@ -104,6 +105,10 @@ const FUNCTIONS: NodeFunctions = {
   starttrial: async ({ runs }, { pace = 'patient', ...plan }) => runs.start({ ...plan, pace }),
   trials: async ({ runs }) => runs.infos,
   canceltrial: async ({ runs }) => runs.cancel(),
+  checkRestart: async ({ checkRestart }) => {
+    await checkRestart()
+    return {}
+  },
   restart: async ({ restart }) => {
     await restart()
     return {}

@@ -181,7 +181,7 @@ class RunningNode implements Running {
   }
 
   #makeNode(): Node {
-    const { store, log, entry, isDev, reload, refresh } = this.#init
+    const { store, log, entry, isDev, checkRestart, refresh } = this.#init
     const shared = Number(process.env[DEV_CODE]) || undefined
     delete process.env[DEV_CODE]
     const cutResponses = Number(process.env[CUT_RESPONSES]) || 0
@@ -194,9 +194,9 @@ class RunningNode implements Running {
         entry: isDev ? { ...entry, speed: entry.speed ?? 1 } : entry,
         isDev,
         cutResponses,
+        checkRestart,
         restart: async () => {
-          // Rejects when the configuration on disk is invalid: the node could not start again.
-          await reload()
+          await checkRestart()
           void this.stop(RESTART, RESTART)
         },
         refreshConfig: refresh,

@@ -207,8 +207,14 @@ await step('a newer package and a reload fail no request', async (t) => {
     sed -i 's/"version": .*/"version": "${NEWER}",/' newer/usr/lib/aries/node_modules/aries/package.json
     dpkg-deb -Znone --build newer`)
   const upgrade = async (): Promise<void> => {
+    await debian.run("echo 'edition: 1' >> /etc/aries/aries.yaml")
     t.match(
-      await debian.run('apt-get install --yes /srv/newer.deb'),
+      await debian.run('apt-get install --yes /srv/newer.deb 2>&1 || echo unfinished'),
+      /edition: is retired.*dpkg --configure aries.*unfinished/s,
+      'the installation checks the configuration',
+    )
+    t.match(
+      await debian.run("sed -i '/^edition/d' /etc/aries/aries.yaml; dpkg --configure aries"),
       'systemctl reload aries.service',
     )
     t.match(await debian.run('needrestart -r a'), /deferred:.*aries\.service/s)

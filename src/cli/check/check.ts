@@ -132,7 +132,12 @@ function commandLines({ commands }: Pick<Config, 'commands'>): string[] {
   })
 }
 
-export async function check(options: ConfigOptions & { readonly json?: boolean }): Promise<void> {
+interface CheckOptions extends ConfigOptions {
+  readonly member?: 'front' | 'node'
+  readonly json?: boolean
+}
+
+export async function check(options: CheckOptions): Promise<void> {
   const serviceUser = serviceUserOf(configFileOf(options))
   if (serviceUser !== undefined) {
     const how = becomeUser(serviceUser)
@@ -147,7 +152,14 @@ export async function check(options: ConfigOptions & { readonly json?: boolean }
     conversions: readings,
     warnings: valueWarnings,
   })
-  const certificateWarnings = await checkCertificates(config)
+  const certificateWarnings = options.member === 'node' ? [] : await checkCertificates(config)
+  if (options.member !== undefined) {
+    await memberCertificateWarnings(config)
+    const { file } = config
+    if (options.json) printJson({ file })
+    else print(`${formatFile(file)} is valid for a ${options.member}`)
+    return
+  }
   const moduleWarnings = await checkFiles(config)
   const warnings = [
     ...new Set([

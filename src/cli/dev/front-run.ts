@@ -71,7 +71,7 @@ export class FrontRun implements Run {
     const running = await runFront({
       config: this.#withLogFile(config),
       configFile: config.file,
-      reload: async () => config,
+      checkRestart: async () => undefined,
       refresh: async () => this.#watch?.refresh(),
       id,
       log,

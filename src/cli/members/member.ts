@@ -94,7 +94,13 @@ async function runLoaded(
   try {
     const isDev = process.env[DEV] === '1'
     const refresh = async (): Promise<void> => watch?.refresh()
-    const files = { configFile: config.file, reload: read, refresh, ...(releases && { releases }) }
+    const checkRestart = async (): Promise<void> => {
+      // Each later version loads a pushed release.
+      const hasFiles = !isDev && !options.load && !(releases && (await read()).release)
+      const { isAcceptedByInstalled } = await import('./installed-check.ts')
+      if (!hasFiles || !(await isAcceptedByInstalled(role, options))) await read()
+    }
+    const files = { configFile: config.file, checkRestart, refresh, ...(releases && { releases }) }
     const running = await run({ config, ...files, id, log, isDev })
     if (options.load === undefined) {
       const pollMs = isDev ? DEV_POLL_MS : undefined

@@ -1,8 +1,11 @@
+import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
+import { tmpdir } from 'node:os'
 import t from 'tap'
 import { aries } from '../../helpers/aries.ts'
+import { needsLinux } from '../../helpers/platform.ts'
 
 t.test(
   '`aries restart` leaves a member of 0.9.0 alone whose file has a retired value',
@@ -41,5 +44,28 @@ t.test(
         t.match(await aries(['restart', '--admin', admin], { cwd }), outcome)
       })
     }
+
+    answers = { '/api/cluster': cluster, '/api/status': [status] }
+    const elsewhere = { cwd: tmpdir() }
+    t.match(
+      await aries(['restart', '--admin', admin], elsewhere),
+      refused(/nothing was restarted.*n1 has to be checked.*ARIES_CONFIG/),
+      'a node whose file cannot be found',
+    )
+
+    await t.test('the file and the variables of its process', needsLinux('/proc'), async (t) => {
+      const cwd = t.testdir({
+        'shop.yaml': `edition: \${EDITION}`,
+        'wait.js': 'process.stdin.resume()',
+      })
+      const args = ['wait.js', 'node', '--id', 'n1', '--config', 'shop.yaml']
+      const member = spawn(process.execPath, args, { cwd, env: { EDITION: '1' } })
+      t.teardown(() => member.kill())
+      answers['/api/status'] = [{ ...status, pid: member.pid }]
+      t.match(
+        await aries(['restart', '--admin', admin], elsewhere),
+        refused(/shop.yaml:1:10: edition: is retired/),
+      )
+    })
   },
 )

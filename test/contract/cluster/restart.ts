@@ -11,10 +11,10 @@ const KEYS = 30
 export async function notIntoInvalidConfig(t: Test, cluster: TestCluster): Promise<void> {
   const text = readFileSync(cluster.configFile, 'utf8')
   writeFileSync(cluster.configFile, `${text}\nnonsense: 1\n`)
-  const { code, stdout } = await aries(['restart', 'n1', '--admin', cluster.adminAddress])
+  const { code, stdout, stderr } = await aries(['restart', '--admin', cluster.adminAddress])
   writeFileSync(cluster.configFile, text)
-  t.equal(code, 1)
-  t.match(stdout, /^n1 was not restarted: .*nonsense/)
+  t.match({ code, stdout }, { code: 78, stdout: /^$/ })
+  t.match(stderr, /nothing was restarted, because n1, n2.* would not start again: .*nonsense/)
   await until('it is in use', async () => {
     const statuses = await cluster.get('/api/status')
     const status = statuses.find(({ id }) => id === 'n1')

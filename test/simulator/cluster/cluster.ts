@@ -170,6 +170,7 @@ export class Cluster {
           entry,
           isDev: false,
           restart: async () => undefined,
+          checkRestart: async () => undefined,
           refreshConfig: async () => undefined,
           entersStore: (register) => register(),
           waitsFor: () => undefined,
