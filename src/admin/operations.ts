@@ -473,7 +473,7 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
     place: 'member',
     does: 'Drains an upstream: it receives no new clients, and clients with its sticky cookie may stay for `boundMs`.',
     answers: answer<UpstreamInfo>(
-      'The state of the upstream. Applies only to this front, until it stops or the upstream is undrained.',
+      'The state of the upstream. Applies only to this front, until the upstream is undrained.',
     ),
     body: '{"url":"http://10.0.0.1:8080","boundMs":600000}',
     errors: ['ARIES_E_BAD_REQUEST', 'ARIES_E_UPSTREAM_UNKNOWN'],

@@ -22,6 +22,8 @@ export interface UpstreamInfo {
   readonly servers?: readonly ServerInfo[]
   /** Why the host name no longer resolves. `servers` are then those of the last successful lookup. */
   readonly nameFault?: string
+  /** In the response to a drain or undrain: why the front cannot keep the change for its next start. */
+  readonly warning?: string
 }
 
 /** One server of an upstream that is given by host name. */

@@ -54,6 +54,8 @@ async function changeAtFronts(
   params: { readonly url: string; readonly boundMs?: number },
 ): Promise<readonly UpstreamAtFront[]> {
   const answers = await eachFront(options, (client) => client.call(name, params))
+  for (const [front, { warning }] of answers)
+    if (warning) remark(harmless(`warning: ${front}: ${warning}`))
   return answers.map(([front, info]) => ({ front, ...info }))
 }
 

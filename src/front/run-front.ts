@@ -28,6 +28,7 @@ import { CUT_SIGNAL, limitReplaced, REPLACED_MAX } from './handover/replaced-pro
 import { isSuccessor, Successor } from './handover/successor.ts'
 import { Heartbeat, IS_SUPERVISED, type Recovery } from './handover/supervised.ts'
 import { reportWork } from './handover/work-reports.ts'
+import { KeptDrains } from './health/kept-drains.ts'
 import { FRONT_METRICS } from './metric-tables.ts'
 import type { WaitLimits } from './response-wait.ts'
 import { SickFront } from './sick-front.ts'
@@ -76,6 +77,7 @@ class RunningFront implements Running {
   /** Undefined: this process replaces no other. */
   readonly #successor: Successor | undefined
   readonly #front: Front
+  readonly #keptDrains: KeptDrains
   readonly #admin: AdminServer
   readonly #predecessor: Predecessor
   readonly #heartbeat = IS_SUPERVISED
@@ -115,7 +117,7 @@ class RunningFront implements Running {
     member: ProcessMember,
     { id, log, isDev, checkRestart, successor: command }: RunOptions,
     successor: Successor | undefined,
-    inheritance: Inheritance | undefined,
+    given: Inheritance | undefined,
   ) {
     const { gossip, peers, sickWatch, config } = member
     this.#member = member
@@ -123,6 +125,8 @@ class RunningFront implements Running {
     this.#successor = successor
     this.#isDev = isDev
     this.#finishTimeoutMs = config.finishTimeoutMs
+    this.#keptDrains = new KeptDrains(log, config, id)
+    const inheritance = successor ? given : this.#keptDrains.addTo(given)
     this.#earlierPids = inheritance?.replaced ?? []
     this.#front = new Front(
       {
@@ -146,8 +150,11 @@ class RunningFront implements Running {
         drain: (url, boundMs) => {
           const info = this.#front.states.drain(url, boundMs)
           this.#heartbeat?.beatNow()
+          this.#keptDrains.save(this.#front.states.draining())
+          const { warning } = this.#keptDrains
           return {
             ...info,
+            ...(warning && { warning }),
             inFlight: info.inFlight + (this.#front.replaced.inFlight().get(url) ?? 0),
           }
         },
@@ -217,6 +224,7 @@ class RunningFront implements Running {
       throw error
     }
     if (this.#heartbeat) await this.#keep(config)
+    this.#keptDrains.update(this.#front.states.draining())
     this.#isServing = true
     const { sickWatch: watch } = this.#member
     const addresses = (): VirtualAddresses | undefined => this.#addresses
@@ -368,6 +376,7 @@ class RunningFront implements Running {
     }
     // The front may refuse the configuration, so it comes first: then nothing has changed yet.
     await this.#front.setConfig(changed)
+    this.#keptDrains.update(this.#front.states.draining())
     this.#setFinishTimeout(changed)
     await this.#member.setConfig(changed)
     await this.#followAddresses()
@@ -469,6 +478,7 @@ class RunningFront implements Running {
       ready: canServe && !this.#front.isWarmingUp && (!lacksNodes || servesOthers),
       notes: [
         this.#failure,
+        this.#keptDrains.warning,
         config.front.sockets === 'io_uring' && sockets.why
           ? `the front uses the ordinary sockets of Node.js, because io_uring is not available: ${sockets.why}`
           : undefined,
