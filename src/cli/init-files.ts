@@ -39,7 +39,6 @@ export const PROJECT_FILES: Readonly<Record<string, string>> = {
   'config/aries.yaml': `store: sqlite:../data/aries.db
 encryption: required
 host: { processes: auto }
-deploy: { trialMs: 1m }
 listeners:
   - { http: 127.0.0.1:8080 }
 routes:
@@ -91,7 +90,6 @@ export const CLUSTER_FILES: Readonly<Record<string, string>> = {
   'config/aries.yaml': `${PROJECT_SETTING}: ..
 store: sqlite:../.aries/aries.db
 host: { processes: auto }
-deploy: { trialMs: 1m }
 listeners:
   - { http: 127.0.0.1:8080 }
 `,
@@ -104,7 +102,6 @@ export function commandFiles(command: string): Readonly<Record<string, string>> 
   return {
     'config/aries.yaml': `store: sqlite:../.aries/aries.db
 encryption: required
-deploy: { trialMs: 1m }
 listeners:
   - { http: 127.0.0.1:8080 }
 routes:

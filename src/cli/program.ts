@@ -396,7 +396,7 @@ All nodes switch at once. Slow turns finish, unless their class hangs. With --fo
     .option('--node <id...>', 'only these nodes, in this order (default: all live nodes)')
     .option(
       '--trial <duration>',
-      'judge the new code by real traffic for this long, and undo it if it is worse; 0: no trial (default: deploy.trialMs)',
+      'judge the new code by real traffic for this long, and undo it if it is worse; 0: no trial (default: deploy.trialMs, or 30s if that is not set)',
       durationOption(TRIAL_MS_MAX),
     )
     .addOption(
@@ -415,7 +415,7 @@ With a trial, a twentieth of the workers gets the new code first, then all work.
 
 A failure or Ctrl-C undoes the deploy on all nodes. The deploy goes on if the command ends otherwise.
 See docs/reference/deploys.md.`)
-    .example('aries deploy', 'aries deploy --trial 2m')
+    .example('aries deploy', 'aries deploy --trial 2m', 'aries deploy --trial 0')
     .runs(async () => (await import('./deploy/deploy.ts')).deploy)
   reading(program, 'restart', 'restart members without losing requests (rolling upgrade)')
     .argument(
@@ -486,7 +486,8 @@ after a crash, so running requests fail, jobs start again, and most connections 
     )
     .option('--no-wait', 'do not wait until its last request is finished')
     .notes(`
-This applies to the fronts that are alive now. For a permanent drain, set \`drain: true\` in the configuration.`)
+This applies to the fronts that are alive now, and outlasts their restarts. For all fronts,
+set \`drain: true\` in the configuration.`)
     .example('aries drain-upstream http://10.0.0.1:8080 --for 60')
     .runs(async () => (await import('./upstreams.ts')).drainUpstream)
   reading(program, 'undrain-upstream', 'put a drained upstream back into use')

@@ -105,7 +105,7 @@ export interface ClusterOptions {
     readonly forgetMs?: number
     readonly seeds?: readonly string[]
   }
-  /** Merged into the configuration. */
+  /** Merged into the configuration. A deploy has no trial, unless this sets `deploy.trialMs`. */
   readonly config?: Record<string, unknown>
   /**
    * Each node keeps a spare host process, as it does in production; only tests of what becomes of
@@ -309,7 +309,7 @@ export class TestCluster {
         { path: '/compat/*', upstreams, forwarder: 'http-proxy' },
         ...routes,
       ],
-      ...withDefaults({ host: { spare: spareHosts, ...HOSTS } }, config),
+      ...withDefaults({ host: { spare: spareHosts, ...HOSTS }, deploy: { trialMs: 0 } }, config),
     }
   }
 

@@ -22,7 +22,7 @@ export interface DeployOptions extends FinishOptions {
   readonly cancel?: boolean
 }
 
-/** `aries deploy`. Resolves with the exit code: 1 unless all nodes have accepted the new code. */
+/** `aries deploy`. Resolves with the exit code: 1 unless all nodes have accepted the same new code. */
 export async function deploy(options: DeployOptions): Promise<number> {
   if (!options.cancel) await buildHere(options.admin)
   const isAddressed = ({ id, role }: ClusterMember): boolean =>
@@ -59,7 +59,9 @@ async function deployBuilt(options: DeployOptions): Promise<number> {
   }).finally(removeHandlers)
   if (!info) return withoutNodes(options)
   printResult(info, cluster, options)
-  const isAccepted = !info.finding && (info.reports ?? []).every(({ failure }) => failure === null)
+  const isAccepted =
+    !info.finding &&
+    comparedReports(info).every(({ failure, warning }) => failure === null && !warning)
   return isAccepted && (isTrial(info) || info.lostNodes.length === 0) ? EXIT.ok : EXIT.failed
 }
 

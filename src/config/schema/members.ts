@@ -129,12 +129,14 @@ export const devSchema = z
   .prefault({})
   .describe('What `aries dev` starts in addition to the members.')
 
+export const TRIAL_MS_DEFAULT = 30_000
+
 export const deploySchema = z
   .strictObject({
     trialMs: msOrNone
-      .default(0)
+      .default(TRIAL_MS_DEFAULT)
       .describe(
-        'How long `aries deploy` tests new code with real traffic. Code that is clearly worse than the old code is undone (docs/reference/deploys.md). 0: no trial. `--trial` overrides it, and it does not apply under `aries dev`.',
+        'How long `aries deploy` and `aries push` test new code with real traffic. Code that is clearly worse than the old code is undone (docs/reference/deploys.md). 0: no trial. `--trial` overrides it, and it does not apply under `aries dev`.',
       ),
   })
   .prefault({})

@@ -12,7 +12,7 @@ import {
 import { presentNodes } from './plan.ts'
 
 export interface ComparedReport extends DeployReport {
-  /** Set if the node runs other code than another node, which may be intended. */
+  /** Set if the node runs other code than another node. */
   readonly warning?: string
 }
 
@@ -84,7 +84,7 @@ export function findingText({ reason, error }: Finding): string {
     : `${reason}. The first error:\n  ${error.replaceAll('\n', '\n  ')}`
 }
 
-/** A difference is only a warning: each machine may have a module of its own, or get its files later on purpose. */
+/** A difference undoes nothing, so machines that differ on purpose can get their code. */
 export function comparedReports({ reports = [] }: TrialInfo): ComparedReport[] {
   const known = reports.filter(
     ({ failure, fingerprint }) => failure === null && fingerprint !== undefined,

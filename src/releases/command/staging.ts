@@ -1,10 +1,9 @@
 /** The members of a push or rollback: what each has found in the release, and which of them try it. */
+import { TRIAL_MS_DEFAULT } from '../../config/schema/members.ts'
 import type { Terms } from '../shared/ledger.ts'
 import { type Findings, LONG_STEP_MS } from '../shared/steps.ts'
 import type { Plan } from './change-terms.ts'
 import type { Cluster, Reached } from './cluster.ts'
-
-const TRIAL_MS_DEFAULT = 30_000
 
 export class Staging {
   readonly cluster: Cluster

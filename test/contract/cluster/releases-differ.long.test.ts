@@ -75,7 +75,7 @@ t.test('a node with stale files is not said to run the new code', async (t) => {
   t.same([await metric('code'), await metric('config')], ['0', '0'])
   copy('cart.mjs', cart('gross() { return 120 }'), ['n2'])
   t.match(await run('deploy'), {
-    code: 0,
+    code: 1,
     stdout:
       /^n1 runs the code on its disk.*\nwarning: n1 runs other code than n2: its files have not changed.*\nn2 runs the new code/,
   })
@@ -88,18 +88,19 @@ t.test('a node with stale files is not said to run the new code', async (t) => {
   t.equal(await metric('code'), '0')
 })
 
-t.test('machines with modules of their own get a warning, and the deploy succeeds', async (t) => {
+t.test('machines with modules of their own get their code, and the command fails', async (t) => {
   copy('cart.mjs', cart('gross() { return 121 }'), ['n1'])
   copy('cart.mjs', cart('gross() { return 122 }'), ['n2'])
   t.match(await run('deploy'), {
-    code: 0,
+    code: 1,
     stdout: /\nwarning: n2 runs other code than n1: its files differ/,
   })
   copy('cart.mjs', cart('gross() { return 120 }'), ['n1'])
   t.match(await run('deploy'), {
-    code: 0,
+    code: 1,
     stdout: /\nwarning: n2 runs other code than n1: its files have not changed/,
   })
+  t.match(await run('deploy', '--node', 'n2'), { code: 0 }, 'one node at a time may differ')
 })
 
 t.test('the status warns of refused code until the files are restored', async (t) => {

@@ -67,5 +67,5 @@ await t.test('a push names the running commit if the checkout lacks it', async (
 })
 
 await t.test('a deploy points to a push', async (t) => {
-  t.match(await fleet.aries('deploy'), { code: 0, stderr: 'run `aries push`' })
+  t.match(await fleet.aries('deploy', '--trial', '0'), { code: 0, stderr: 'run `aries push`' })
 })
