@@ -58,8 +58,6 @@ export async function rebootFront({ answers, seconds, network = [] }: Options): 
     hasNode: true,
     virtualAddresses: [address],
     config: {
-      gossip: { preset: 'lan' },
-      front: { passOn: true },
       routes: [
         { path: '/task/*', task: module('task') },
         { path: '/worker/:key', worker: module('worker') },

@@ -102,7 +102,7 @@ export class Project {
       store: this.#store,
       cloudflare: '..',
       // Each machine would otherwise take all cores of the computer for its own.
-      front: { moveTls: true, passOn: true, shards: 1 },
+      front: { moveTls: true, shards: 1 },
       pool: { threads: 1 },
       ...(this.#hasCheck && { push: { check: 'node smoke.js' } }),
       listeners: [

@@ -18,7 +18,7 @@ const ENDED = {
     'TLS connection',
     'closed after a response or with code 1012; `front.moveTls` moves TLS 1.3',
   ],
-  stream: ['event stream', 'ended; other endless responses are reset'],
+  stream: ['event stream', 'ended; streams of gRPC are reset'],
   tunnel: ['tunnel', 'closed with code 1012, or reset if it is not a WebSocket'],
   response: ['running response', 'reset after `front.moveTimeoutMs`'],
   other: ['other connection', 'closed'],
@@ -39,8 +39,9 @@ export interface AddressMove {
   readonly ended: Partial<Record<EndedKind, number>>
   /** How long the sessions that moved were without a front. */
   readonly pauseMs: number
-  /** Only with `front.passOn`: for how long the old holder finished connections after the move. */
+  /** Only if packets were passed on: for how long the old holder finished connections after the move. */
   readonly finishedMs?: number
+  readonly whyNotPassedOn?: string
   /** Why it did not move. */
   readonly failure: string | null
 }
@@ -74,6 +75,7 @@ export function addressMoveText({
   ended,
   pauseMs,
   finishedMs,
+  whyNotPassedOn,
   failure,
 }: AddressMove): string {
   if (failure !== null) return `  ${address} did not move: ${harmless(failure)}`
@@ -94,7 +96,13 @@ export function addressMoveText({
     finishedMs === undefined
       ? []
       : [`    ${to} passed the packets of old connections on for ${milliseconds(finishedMs)}`]
-  return [`  ${address} moved to ${to}${along}`, ...passed, ...endedLines].join('\n')
+  const advice =
+    ended.response && whyNotPassedOn
+      ? [
+          `    responses can finish only if their packets are passed on: ${harmless(whyNotPassedOn)}`,
+        ]
+      : []
+  return [`  ${address} moved to ${to}${along}`, ...passed, ...endedLines, ...advice].join('\n')
 }
 
 /** One address, as `aries status` and the page show it. */

@@ -78,6 +78,10 @@ export function isDrained({ addresses }: FrontDrainReport): boolean {
   return addresses.every(({ failure }) => failure === null)
 }
 
+export function hasCutResponses({ addresses }: FrontDrainReport): boolean {
+  return addresses.some(({ ended }) => ended.response !== undefined)
+}
+
 export function frontDrainText(report: FrontDrainReport): string {
   const { front, addresses, ms } = report
   if (report.hasStopped) return `${front} has stopped after ${milliseconds(ms)}`

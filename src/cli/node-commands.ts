@@ -21,6 +21,7 @@ import { cutText } from './admin/running-work.ts'
 import {
   drainFront,
   frontDrainText,
+  hasCutResponses,
   isDrained,
   isStopping,
   sharingFronts,
@@ -86,7 +87,7 @@ export async function drain(
     if (options.json) printJson(report)
     if ('front' in report) {
       if (!options.json && !cancelSignal.aborted) print(frontDrainText(report))
-      return isDrained(report) ? EXIT.ok : EXIT.failed
+      return isDrained(report) && !hasCutResponses(report) ? EXIT.ok : EXIT.failed
     }
     if (!options.json && !cancelSignal.aborted) printReport(report)
     const { left, jobs, hasTimedOut, isBlocked, isCancelled } = report

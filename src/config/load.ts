@@ -13,7 +13,7 @@ import { foreignValueWarnings } from './foreign-values.ts'
 import { validate } from './issues.ts'
 import { memberFiles, resolveKeys } from './keys.ts'
 import { checkDoubles, type Listen, listenerListens } from './listens.ts'
-import { checkMap } from './map.ts'
+import { checkMap, presetOf } from './map.ts'
 import { foreignPathHint } from './paths.ts'
 import { PROJECT_SETTING } from './project.ts'
 import { removeRetiredSettings } from './retired.ts'
@@ -189,6 +189,7 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
     userFiles: [...userFiles.fingerprints.keys()],
     userFileWarnings: userFiles.warnings,
     map,
+    gossip: { ...parsed.gossip, preset: presetOf(parsed.gossip, map) },
     host: { ...parsed.host, freezeState: parsed.host.freezeState ?? env[DEV] === '1' },
     store: machine?.store ?? storeOf(document, parsed.store, dataPath),
     accessLog: parsed.accessLog && {

@@ -5,7 +5,7 @@ import { isLoopback, isWildcard, plainHost } from '../base/address.ts'
 import type { ConfigDocument } from './document.ts'
 import { addressListens, type Listen, memberListens } from './listens.ts'
 import { frontEntrySchema, nodeEntrySchema, virtualAddressSchema } from './schema/map.ts'
-import type { ClusterMap, FrontEntry } from './schema.ts'
+import type { ClusterMap, ConfigFile, FrontEntry, GossipPreset } from './schema.ts'
 import { adminBindOf, bindOf } from './text/places.ts'
 import type { KeyPath } from './text/problems.ts'
 
@@ -135,6 +135,16 @@ function checkHosts(entries: readonly Entry[], document: ConfigDocument): void {
       document.add([...path, 'host'], words)
     }
   }
+}
+
+/**
+ * A member keeps the preset of its start. So a single machine that others can reach has `lan`, too: its cluster can
+ * grow, and members can join it, while it runs.
+ */
+export function presetOf({ preset }: ConfigFile['gossip'], map: ClusterMap): GossipPreset {
+  if (preset !== 'auto') return preset
+  const hosts = new Set([...map.nodes, ...map.fronts].map(({ host }) => plainHost(host)))
+  return hosts.size === 1 && hosts.values().every(isLoopback) ? 'local' : 'lan'
 }
 
 /**

@@ -93,10 +93,10 @@ export const configSchema = z
     gossip: z
       .strictObject({
         preset: z
-          .enum(['lan', 'wan', 'local', 'quick'])
-          .default('local')
+          .enum(['auto', 'lan', 'wan', 'local', 'quick'])
+          .default('auto')
           .describe(
-            'Timing of failure detection. `local`: detects a failed member in half a second; for one machine or one switch. `quick`: in a quarter of a second; for a quiet network and CPUs that are never busy. `lan`: slower; for a busy network or many members. `wan`: for members in distant locations.',
+            'Timing of failure detection. `auto`: `local` if all members of the cluster file have the same loopback address, and otherwise `lan`. `lan`: detects a dead machine in about 3 s, and tolerates short pauses. `local`: in half a second; for machines at one switch that never pause. `quick`: in a quarter of a second; for a quiet network and CPUs that are never busy. `wan`: for members in distant locations.',
           ),
         port: port
           .optional()
@@ -197,12 +197,15 @@ export type Route = WithOnePath<
 export type { ClassConfig, ClassOptions, Near } from './schema/classes.ts'
 export type { Schedule } from './schema/schedules.ts'
 
+export type GossipPreset = Exclude<ConfigFile['gossip']['preset'], 'auto'>
+
 /** The name of a task or a worker class: the file name of its module without the extension. */
 export type ModuleName = string
 
 /** A validated configuration as the processes use it. All paths are absolute. */
 export interface Config
   extends Omit<ConfigFile, 'map' | 'classes' | 'key' | 'keyFile' | 'routes' | 'listeners'> {
+  readonly gossip: ConfigFile['gossip'] & { readonly preset: GossipPreset }
   routes: Route[]
   listeners: Listener[]
   /** The files of users that `routes` contain. */

@@ -159,7 +159,7 @@ export const PRESETS: Readonly<Record<PresetName, GossipTimes>> = {
   },
 }
 
-/** The parameters of a member. `isDev`: `aries dev` started it. Presets other than the default stay. */
+/** The parameters of a member. `isDev`: `aries dev` started it. Presets other than `local` stay. */
 export function timesOf(preset: PresetName, isDev: boolean): GossipTimes {
   return isDev && preset === 'local' ? DEV : PRESETS[preset]
 }

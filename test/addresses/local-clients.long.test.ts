@@ -19,7 +19,7 @@ t.test('clients on the machine of a drained front go on at the next one', { skip
   const rig = await Rig.create({
     fronts: 2,
     virtualAddresses: addresses.map((address) => ({ address, failback: false })),
-    config: { front: { shards: 1 } },
+    config: { front: { passOn: false, shards: 1 } },
   })
   t.teardown(() => rig.stop())
   await rig.start('f1')

@@ -13,7 +13,13 @@ const code = await inOwnNetwork()
 if (code !== undefined) process.exit(code)
 
 const ADDRESSES = ['10.77.0.101', '10.77.0.102']
-const FRONT = { moveTls: true, moveTimeoutMs: 1_000, drainTimeoutMs: 1_000, shards: 1 }
+const FRONT = {
+  passOn: false,
+  moveTls: true,
+  moveTimeoutMs: 1_000,
+  drainTimeoutMs: 1_000,
+  shards: 1,
+}
 const HANDOVER = { handoverSpreadMs: 300_000, handoverTimeoutMs: 300_000 }
 /** Longer than a front waits before its failback, plus the whole move. */
 const FAILBACK_MS = 7_000

@@ -39,6 +39,7 @@ export function testConfig(parts: Record<string, unknown>): Config {
     ...(settings as typeof settings & Pick<Config, 'routes' | 'listeners' | 'push'>),
     keys: [key].flat().filter((each) => each !== ''),
     keyFile: undefined,
+    gossip: { preset: 'local' },
     file: '/aries.yaml',
     mapFile: '/m',
     map,

@@ -232,10 +232,10 @@ export const frontSchema = z
         'Maximum time in milliseconds for which new clients wait before a virtual IP moves, so that running responses and HTTP/2 connections can end. If the front has recently served slower responses, clients may wait until `drainTimeoutMs` is over.',
       ),
     passOn: z
-      .boolean()
-      .default(false)
+      .union([z.boolean(), z.literal('auto')])
+      .default('auto')
       .describe(
-        'A virtual IP moves at once in a drain, stop, restart or failback. Its new holder passes the packets of running connections on to the old holder, which finishes them. Needs nftables. See docs/reference/high-availability.md.',
+        'A virtual IP moves at once in a drain, stop, restart or failback. Its new holder passes the packets of running connections on to the old holder, which finishes them. `auto`: wherever that works; it needs nftables. `true`: the same, and `aries status` warns where it does not work. See docs/reference/high-availability.md.',
       ),
     moveTls: z
       .boolean()

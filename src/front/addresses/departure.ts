@@ -306,6 +306,9 @@ export class Departure {
     for (const [each, kind] of this.#shed) kinds.set(each, kind)
     for (const [each, { kind }] of this.#told)
       if (kinds.get(each) !== 'http2') kinds.set(each, kind)
+    // Its client has lost a response, whatever it was told before.
+    for (const each of ending)
+      if (httpOf(each)?.exchanges.some(hasEndToCome)) kinds.set(each, 'response')
     // The packet that has ended one may be lost, so the next front tells them all.
     const left = new Set(Array.from(kinds.keys(), ({ key }) => key))
     for (const { tracked } of this.parked) left.delete(tracked.key)
@@ -467,10 +470,8 @@ export interface OlderResponse {
 }
 
 export function hasOlderResponse(connections: readonly Tracked[], wanted: OlderResponse): boolean {
-  const isDownload = (each: Exchange): boolean =>
-    !each.isOver && !each.isEventStreamOfGet && !each.head.carriesMessages
   const counts = (each: Exchange): boolean =>
-    each.ageMs > wanted.ageMs && (isAwaited(each) || (wanted.withDownloads && isDownload(each)))
+    each.ageMs > wanted.ageMs && (isAwaited(each) || (wanted.withDownloads && hasEndToCome(each)))
   return connections.some((tracked) => httpOf(tracked)?.exchanges.some(counts))
 }
 
@@ -493,6 +494,11 @@ function isStream(http: Http1Connection | Http2Connection): boolean {
 function isEndless(exchange: Exchange): boolean {
   const { head } = exchange
   return exchange.isStream && (head.method === 'GET' || head.carriesMessages)
+}
+
+/** Also true of a download of unknown length. */
+function hasEndToCome(exchange: Exchange): boolean {
+  return !exchange.isOver && !exchange.isEndless && !exchange.head.carriesMessages
 }
 
 function isAwaited(exchange: Exchange): boolean {

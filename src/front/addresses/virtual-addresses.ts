@@ -465,9 +465,10 @@ export class VirtualAddresses {
       'moving the address (a virtual IP) to another front',
     )
     const link = this.#links.to(to)!
+    const way = { address, to, link }
     try {
       // The connections of a shard that hangs would never finish.
-      const open = await this.#openPassage({ address, to, link }, planned.mayPassOn && !this.#hangs)
+      const open = await this.#openPassage(way, planned.mayPassOn && !this.#hangs)
       const done = await moveAddress(
         {
           link,
@@ -493,7 +494,15 @@ export class VirtualAddresses {
         if (canWait) this.#putOffSharing(address)
         return failedMove(address, null, STAYS)
       }
-      const { queueBytesMax: room, ...move } = done
+      const { queueBytesMax: room, ...outcome } = done
+      const why = open || !planned.mayPassOn ? undefined : this.#probes.whyNot(way)
+      const move = why === undefined ? outcome : { ...outcome, whyNotPassedOn: why }
+      if (why !== undefined && (move.ended.response || this.#isPassingDemanded)) {
+        log.warn(
+          { address, to, why },
+          'a virtual IP has moved without passing on, which cuts long responses; correct the cause in the field `why`',
+        )
+      }
       const { deadMs } = TIMES[this.#config.gossip.preset]
       await this.#when(() => !this.#held().includes(address), 2 * deadMs)
       add(this.counts.moved, move.moved)
@@ -533,20 +542,15 @@ export class VirtualAddresses {
 
   /** Undefined: the address moves with its connections. */
   async #openPassage(way: Way, isWanted = false): Promise<OpenPassage | undefined> {
-    const { address, to } = way
-    await Promise.all([this.#probes.running, this.#finishing.get(address)])
-    if (!isWanted || !this.#config.front.passOn) {
-      await this.#passages.close(address)
-      return undefined
-    }
-    const open = await this.#probes.open(way)
-    if (open === undefined) {
-      this.#deps.log.warn(
-        { address, to, why: this.#probes.whyNot(way) },
-        'a virtual IP moves without passing on, which cuts long responses; correct the cause in the field `why`',
-      )
-    }
-    return open
+    await Promise.all([this.#probes.running, this.#finishing.get(way.address)])
+    if (isWanted && this.#config.front.passOn) return this.#probes.open(way)
+    await this.#passages.close(way.address)
+    return undefined
+  }
+
+  /** With `auto`, the operator hears that passing on does not work only when that has cost a response. */
+  get #isPassingDemanded(): boolean {
+    return this.#config.front.passOn === true
   }
 
   /** Finishes the connections that have stayed here. `sinceMs`: when the move began. */
@@ -865,7 +869,7 @@ export class VirtualAddresses {
       ...virtualAddressesOf(this.#config.map).flatMap(
         (each) => listenerWarning(each, this.#config) ?? [],
       ),
-      ...this.#probes.notes(this.#ways()),
+      ...(this.#isPassingDemanded ? this.#probes.notes(this.#ways()) : []),
       ...[...this.#finishing.keys()].flatMap((address) => this.#finishingNote(address)),
       ...unreached.map(({ id }) => this.#unreachedNote(id)),
       ...(this.#failure ? [this.#failure.text] : []),

@@ -31,7 +31,7 @@ t.test('connections move with their address', { skip }, async (t) => {
     virtualAddresses: [ADDRESS, ADDRESS6].map((address) => ({ address, failback: false })),
     config: {
       // A response is never cut because the machine is slow.
-      front: { moveTls: true, moveTimeoutMs: 60_000 },
+      front: { passOn: false, moveTls: true, moveTimeoutMs: 60_000 },
       routes: [{ path: '/upstream/*', upstreams: [`http://${SWITCH_ADDRESS}:${PORTS.upstream}`] }],
     },
   })

@@ -60,7 +60,7 @@ t.test('virtual addresses on real networks', { skip }, async (t) => {
     fronts: 2,
     virtualAddresses: [ADDRESS],
     config: {
-      front: { shards: 1, moveTls: true, idleTimeoutMs: 600_000 },
+      front: { passOn: false, shards: 1, moveTls: true, idleTimeoutMs: 600_000 },
       routes: [{ path: '/*', upstreams: [`http://${SWITCH_ADDRESS}:${PORTS.upstream}`] }],
     },
   })

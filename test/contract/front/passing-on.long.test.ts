@@ -1,4 +1,4 @@
-/** With `front.passOn`, a virtual IP moves at once, and its old holder finishes what runs. */
+/** A virtual IP moves at once, and its old holder finishes what runs. */
 import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { connect, type Socket } from 'node:net'
@@ -25,7 +25,7 @@ t.test('three fronts behind NAT and strict firewalls', { skip }, async (t) => {
     virtualAddresses: ADDRESSES.map((address) => ({ address, failback: false })),
     config: {
       gossip: { preset: 'lan' },
-      front: { passOn: true, moveTls: true, handoverSpreadMs: 500 },
+      front: { moveTls: true, handoverSpreadMs: 500 },
       routes: [HELD_ROUTE],
     },
   })

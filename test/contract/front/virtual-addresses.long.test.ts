@@ -289,7 +289,7 @@ t.test('a deadline ends the wait of a drain for responses', { skip }, async (t) 
   upstream.listen(PORTS.upstream, '0.0.0.0')
   t.teardown(() => upstream.close().closeAllConnections())
   const config = {
-    front: { shards: 1, drainTimeoutMs: '1h', moveTimeoutMs: 1_000 },
+    front: { passOn: false, shards: 1, drainTimeoutMs: '1h', moveTimeoutMs: 1_000 },
     routes: [{ path: '/stream', upstreams: [`http://${SWITCH_ADDRESS}:${PORTS.upstream}`] }],
   }
   const virtualAddresses = [{ address: ADDRESS, failback: false }]
@@ -302,8 +302,8 @@ t.test('a deadline ends the wait of a drain for responses', { skip }, async (t) 
   const outcome = response.text().catch(() => 'cut')
   const earlier = rig.aries('f2', 'drain', 'f1')
   await until('the drain waits', () => rig.log('f1').includes('moving the address'))
-  t.match(await rig.aries('f2', 'drain', 'f1', '--finish-timeout', '0'), { code: 0 })
-  t.match([await earlier, await outcome], [{ code: 0 }, 'cut'])
+  t.match(await rig.aries('f2', 'drain', 'f1', '--finish-timeout', '0'), { stdout: /is drained/ })
+  t.match([await earlier, await outcome], [{ code: 1, stdout: /1 running response/ }, 'cut'])
 })
 
 t.test('a repeated restart begins with the front that was left drained', { skip }, async (t) => {

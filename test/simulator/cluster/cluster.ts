@@ -316,6 +316,7 @@ function configOf(
     ...(parsed as typeof parsed & Pick<Config, 'routes' | 'listeners' | 'push'>),
     keys: [],
     keyFile: undefined,
+    gossip: { preset: 'local' },
     file: '/aries.yaml',
     mapFile: '/cluster.yaml',
     map: {
