@@ -166,6 +166,7 @@ function checkOptions(document: ConfigDocument, route: Route, path: KeyPath): Ur
     path: route.path,
     has: (key) => key in route,
     add: (keys, words) => document.add([...path, ...keys], words),
+    addUnlessStored: (keys, words) => document.addUnlessStored([...path, ...keys], words),
     checkPlainText: (keys, text) => checkPlainText(document, route, [...path, ...keys], text),
     checkServers: (keys, urls) => checkUpstreams(document, urls, 'http', [...path, ...keys]),
     checkUpstreams: (...rule) => urlRules.push(rule),

@@ -26,6 +26,32 @@ export const SAME_SITE = { strict: 'Strict', lax: 'Lax', none: 'None' } as const
 export const OWN_HEADERS =
   /^(connection|content-length|transfer-encoding|keep-alive|upgrade|http2-settings|trailer|te|aries-.*)$/i
 
+/** Headers in which proxies and CDNs name their client, and which frameworks and libraries believe. */
+export const CLIENT_ADDRESS_NAMES = [
+  'cf-connecting-ip',
+  'cf-connecting-ipv6',
+  'cf-pseudo-ipv4',
+  'client-ip',
+  'cloudfront-viewer-address',
+  'do-connecting-ip',
+  'fastly-client-ip',
+  'fly-client-ip',
+  'forwarded-for',
+  'proxy-client-ip',
+  'true-client-ip',
+  'wl-proxy-client-ip',
+  'x-appengine-user-ip',
+  'x-azure-clientip',
+  'x-azure-socketip',
+  'x-client-ip',
+  'x-cluster-client-ip',
+  'x-envoy-external-address',
+  'x-forwarded',
+  'x-original-forwarded-for',
+  'x-real-ip',
+  'x-vercel-forwarded-for',
+]
+
 /** For responses with a cookie of the front: some caches would give it to other clients. */
 export const COOKIE_OF_ONE = ['Cache-Control', 'no-cache="Set-Cookie"'] as const
 

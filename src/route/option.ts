@@ -87,7 +87,9 @@ export interface RouteProblems {
   readonly path: string
   /** Whether the route has that key. */
   has(key: string): boolean
-  add(keys: readonly string[], words: string): void
+  add(keys: readonly (string | number)[], words: string): void
+  /** For a rule that an earlier version did not have. A stored release only gets a warning. */
+  addUnlessStored(keys: readonly (string | number)[], words: string): void
   /** Reports placeholders of the path in a text where they are not replaced. */
   checkPlainText(keys: readonly string[], text: string): void
   /** Reports invalid URLs in a list of servers. */

@@ -67,6 +67,8 @@ export interface RequestHead {
   /** The protocol that the client offers in `Upgrade`. The planner removes an offer that its route cannot take. */
   upgrade: string | undefined
   readonly remoteAddress: string
+  /** The headers show that `remoteAddress` is a proxy, which has forwarded the request for somebody else. */
+  readonly isOfUnknownClient?: boolean
   /** The `name` of the listener that has accepted the client. */
   readonly listener?: string | undefined
   /** Undefined if the listener requests no certificates. */

@@ -15,6 +15,7 @@ import { credentialsIn, formatHolder, keyHolder } from '../../wire/idempotency-h
 import {
   type Forwarding,
   forwardedElement,
+  isForwarded,
   passedOnLines,
   reportedHost,
   type Scheme,
@@ -141,6 +142,10 @@ export class ClientRequest extends ParsedRequest implements RequestHead {
     return (
       this.translation?.type ?? webTypeFor(this) ?? (this.isGrpc ? 'application/grpc' : undefined)
     )
+  }
+
+  get isOfUnknownClient(): boolean {
+    return this.sender.trust?.isProxy(this.fields, this.remoteAddress) ?? isForwarded(this.fields)
   }
 
   get identity(): ClientIdentity | undefined {

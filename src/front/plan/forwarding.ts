@@ -75,16 +75,37 @@ export class Forwarding {
   /** The address of the client: the last one in the chain that is not a trusted proxy. */
   clientOf(fields: Fields, peer: string): string {
     let client = peer
-    const sent = valuesOf(fields, 'x-forwarded-for')
-    const chain = sent === '' ? standardChain(fields) : sent.split(',').reverse()
-    for (const hop of chain.slice(0, HOPS_MAX)) {
-      const address = plainAddress(hop.trim().replace(PORT, '$1$2'))
+    for (const hop of chainOf(fields)) {
+      const address = addressOf(hop)
       if (isIP(address) === 0) return client
       client = address
       if (!this.trusts(address)) return client
     }
     return client
   }
+
+  /** Whether `client`, the result of `clientOf`, has forwarded the request for somebody else. */
+  isProxy(fields: Fields, client: string): boolean {
+    const chain = chainOf(fields).map(addressOf)
+    if (chain.length === 0) return isForwarded(fields)
+    return chain.some((address) => address !== client && !this.trusts(address))
+  }
+}
+
+/** Whether the request has a header that proxies add. */
+export function isForwarded(fields: Fields): boolean {
+  for (let i = 0; i < fields.count; i++) if (fields.kind(i) === FORWARDED) return true
+  return fields.has('via')
+}
+
+/** The clients that the proxies name, the nearest first. */
+function chainOf(fields: Fields): string[] {
+  const sent = valuesOf(fields, 'x-forwarded-for')
+  return sent === '' ? standardChain(fields) : sent.split(',').reverse().slice(0, HOPS_MAX)
+}
+
+function addressOf(hop: string): string {
+  return plainAddress(hop.trim().replace(PORT, '$1$2'))
 }
 
 /**
@@ -195,7 +216,7 @@ function standardHops(fields: Fields): string[] {
     const scheme = isOwn ? schemes[i]?.trim() : undefined
     const hostField = i === 0 && isHost(host) ? `;host="${host}"` : ''
     const protoField = scheme === 'http' || scheme === 'https' ? `;proto=${scheme}` : ''
-    return `for=${nodeOf(plainAddress(hop.trim().replace(PORT, '$1$2')))}${hostField}${protoField}`
+    return `for=${nodeOf(addressOf(hop))}${hostField}${protoField}`
   })
   return hops.slice(-HOPS_MAX)
 }

@@ -1,5 +1,5 @@
 import type { z } from 'zod'
-import { COOKIE_OF_ONE } from '../headers.ts'
+import { CLIENT_ADDRESS_NAMES, COOKIE_OF_ONE } from '../headers.ts'
 import type { HttpClient, Values } from '../option.ts'
 import type { RequestHead } from '../request.ts'
 import type { Verdict } from '../step.ts'
@@ -69,7 +69,12 @@ export class ForwardAuth implements Auth {
 }
 
 function questionHeaders(head: RequestHead): string[] {
-  const own = head.headers.filter(([name]) => !NOT_ASKED.test(name.replaceAll('_', '-')))
+  const own = head.headers.filter(([sent]) => {
+    const name = sent.replaceAll('_', '-').toLowerCase()
+    if (NOT_ASKED.test(name)) return false
+    // The service may believe such a header, so it gets one only from a trusted proxy, as targets do.
+    return !CLIENT_ADDRESS_NAMES.includes(name) || head.passedHeaders.some(([one]) => one === sent)
+  })
   return [
     ...own.flat(),
     'X-Forwarded-Method',

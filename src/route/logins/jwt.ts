@@ -1,9 +1,10 @@
 import { createRequire } from 'node:module'
 import type * as Jose from 'jose'
 import type { z } from 'zod'
+import { isLoopback } from '../../base/address.ts'
 import { AriesError } from '../../base/errors.ts'
 import { COOKIE_NAME } from '../headers.ts'
-import type { HttpClient, Values } from '../option.ts'
+import type { HttpClient, RouteProblems, Values } from '../option.ts'
 import { replyError } from '../reply.ts'
 import type { RequestHead } from '../request.ts'
 import { cookiesOf } from '../request-key.ts'
@@ -30,12 +31,30 @@ export function jwtSchema(values: Values) {
     jwks: urlSchema.describe(
       'URL of the public keys of the issuer (a JSON Web Key Set). They are loaded at the first request, and again when they are 10 minutes old.',
     ),
+    plainHttp: z
+      .boolean()
+      .optional()
+      .describe(
+        'Allows a `jwks` with `http://` on another machine. Whoever can change that traffic can then forge tokens.',
+      ),
     issuer: oneOf.describe(
-      'Required `iss` of the tokens, or a list of allowed values. Absent: any.',
+      'The `iss` that tokens must have, or a list of allowed values. Required unless `anyIssuer` is set.',
     ),
+    anyIssuer: z
+      .boolean()
+      .optional()
+      .describe(
+        'Accepts tokens with any `iss`, or with none. Providers such as Microsoft Entra sign the tokens of all tenants with the same keys.',
+      ),
     audience: oneOf.describe(
-      'Required `aud` of the tokens, or a list of allowed values. Absent: any, also tokens for other services.',
+      'The `aud` that tokens must have, or a list of allowed values. Required unless `anyAudience` is set.',
     ),
+    anyAudience: z
+      .boolean()
+      .optional()
+      .describe(
+        'Accepts tokens with any `aud`, or with none. That includes the tokens for other services, unless `claims` tells them apart.',
+      ),
     claims: z
       .record(text, z.string())
       .optional()
@@ -75,6 +94,40 @@ export function jwtSchema(values: Values) {
 }
 
 type JwtConfig = Exclude<z.output<ReturnType<typeof jwtSchema>>, unknown[]>
+
+/** Refuses a provider that would let in the tokens of strangers, unless its settings ask for that. */
+export function checkJwt(jwt: JwtConfig | JwtConfig[], problems: RouteProblems): void {
+  for (const [index, config] of [jwt].flat().entries()) {
+    const at = Array.isArray(jwt) ? ['auth', 'jwt', index] : ['auth', 'jwt']
+    if (lacksAudience(config)) {
+      problems.addUnlessStored(
+        at,
+        'has no `audience`, so Aries cannot tell the tokens for this service from those for other services; write the `aud` of your tokens as `audience`, or `anyAudience: true` to accept them all',
+      )
+    }
+    if ((config.issuer ?? config.claims?.['iss']) === undefined && !config.anyIssuer) {
+      problems.addUnlessStored(
+        at,
+        'has no `issuer`, so it accepts the tokens of other tenants of the provider; write the `iss` of your tokens as `issuer`, or `anyIssuer: true` if the keys sign only your tokens',
+      )
+    }
+    if (config.anyAudience && config.audience !== undefined)
+      problems.add([...at, 'anyAudience'], 'contradicts `audience`; remove one of them')
+    if (config.anyIssuer && config.issuer !== undefined)
+      problems.add([...at, 'anyIssuer'], 'contradicts `issuer`; remove one of them')
+    const { protocol, hostname } = new URL(config.jwks)
+    if (protocol === 'http:' && !isLoopback(hostname.replace(/[[\]]/g, '')) && !config.plainHttp) {
+      problems.addUnlessStored(
+        [...at, 'jwks'],
+        'is plain HTTP to another machine, so whoever can change that traffic can forge tokens; use `https://`, or write `plainHttp: true` beside it if you trust the network',
+      )
+    }
+  }
+}
+
+function lacksAudience({ audience, anyAudience, claims }: JwtConfig): boolean {
+  return (audience ?? claims?.['aud']) === undefined && !anyAudience
+}
 
 const require = createRequire(import.meta.url)
 
@@ -162,6 +215,9 @@ export class JwtAuth implements Auth {
           : `the token is not valid: ${(thrown as Error).message}`
       return invalidToken(why)
     }
+    // Only a stored release lacks it. A service that `aud` does not name must reject the token (RFC 7519 §4.1.3).
+    if (payload.aud !== undefined && lacksAudience(config))
+      return invalidToken('the token names an audience (aud), and the route has no `audience`')
     for (const [name, wanted] of Object.entries(claims)) {
       if (valuesOf(payload, name).includes(wanted)) continue
       const error = new AriesError(

@@ -4,7 +4,7 @@ import { AriesError } from '../../base/errors.ts'
 import { AddressList } from '../address-list.ts'
 import { BasicAuth, basicSchema } from '../logins/basic.ts'
 import { ForwardAuth, forwardSchema } from '../logins/forward.ts'
-import { JwtAuth, jwtSchema } from '../logins/jwt.ts'
+import { checkJwt, JwtAuth, jwtSchema } from '../logins/jwt.ts'
 import type { KeySet } from '../logins/key-set.ts'
 import { type Auth, denied } from '../logins/login.ts'
 import { PasswordChecks } from '../logins/password-checks.ts'
@@ -16,6 +16,20 @@ import type { Step, Verdict } from '../step.ts'
 /** The most entries of one list of addresses. */
 const ADDRESSES_MAX = 10_000
 
+/** Where the proxies in front of Aries usually are. A proxy with a public address is rather that of an office. */
+const PRIVATE = new AddressList([
+  'unix',
+  '127.0.0.0/8',
+  '10.0.0.0/8',
+  '172.16.0.0/12',
+  '192.168.0.0/16',
+  '100.64.0.0/10',
+  '169.254.0.0/16',
+  '::1',
+  'fc00::/7',
+  'fe80::/10',
+])
+
 const schema = (values: Values) => {
   const { z, trustable } = values
   return {
@@ -26,6 +40,12 @@ const schema = (values: Values) => {
       .optional()
       .describe(
         'Addresses and subnets of the clients that may use the route (IPv4 and IPv6); `unix`: every client on a Unix socket. All others get 403. Behind a proxy in `front.trustedProxies`, the client address that the proxy reports is checked. Default: all.',
+      ),
+    allowForwarded: z
+      .boolean()
+      .optional()
+      .describe(
+        'Lets a proxy whose private or loopback address is in `allow` bring in all its clients. Absent: a request that such a proxy has forwarded gets 403, unless the proxy is in `front.trustedProxies` and reports an allowed client.',
       ),
     deny: z
       .array(trustable)
@@ -66,7 +86,9 @@ type AuthConfig = NonNullable<AccessConfig['auth']>
 export const access = routeOption({
   on: 'all',
   schema,
-  check({ satisfy, auth, allow, deny }, problems) {
+  check({ satisfy, auth, allow, allowForwarded, deny }, problems) {
+    if (auth && 'jwt' in auth) checkJwt(auth.jwt, problems)
+    if (allowForwarded && !allow) problems.add(['allowForwarded'], 'needs `allow`')
     if (satisfy && !(auth && (allow ?? deny))) {
       problems.add(['satisfy'], 'needs `auth`, and `allow` or `deny`')
     }
@@ -91,8 +113,10 @@ export const access = routeOption({
 })
 
 /** Deeply equal for routes that let the same clients in. Undefined: the route lets everyone in. */
-export function accessRulesOf({ auth, allow, deny, satisfy }: AccessConfig): unknown[] | undefined {
-  return (auth ?? allow ?? deny) === undefined ? undefined : [auth, allow, deny, satisfy]
+export function accessRulesOf(route: AccessConfig): unknown[] | undefined {
+  const { auth, allow, allowForwarded, deny, satisfy } = route
+  if ((auth ?? allow ?? deny) === undefined) return undefined
+  return [auth, allow, deny, satisfy, ...(allowForwarded ? [true] : [])]
 }
 
 class Access implements Step {
@@ -114,33 +138,40 @@ class Access implements Step {
     this.guardedHeaders = guardedHeaders
   }
 
-  screen({ remoteAddress }: RequestHead): Verdict | undefined {
-    const error = this.isEither ? undefined : this.checkAddress?.(remoteAddress)
+  screen(head: RequestHead): Verdict | undefined {
+    const error = this.isEither ? undefined : this.checkAddress?.(head.remoteAddress, head)
     return error && denied(replyError(error))
   }
 
   authorize(head: RequestHead): Verdict | Promise<Verdict> | undefined {
-    const isExempt = this.isEither && this.checkAddress?.(head.remoteAddress) === undefined
+    const isExempt = this.isEither && this.checkAddress?.(head.remoteAddress, head) === undefined
     return isExempt ? undefined : this.auth?.check(head)
   }
 }
 
-export type AddressCheck = (address: string) => AriesError | undefined
+export type AddressCheck = (address: string, head?: RequestHead) => AriesError | undefined
 
 /** Returns undefined when the route accepts all addresses. */
 export function compileAddressCheck(
-  { allow, deny }: AccessConfig,
+  { allow, allowForwarded, deny }: AccessConfig,
   owner = 'route',
 ): AddressCheck | undefined {
   if (allow === undefined && deny === undefined) return undefined
   const allowed = allow && new AddressList(allow)
   const denied = deny && new AddressList(deny)
-  return (address) => {
+  const refusal = (who: string): AriesError =>
+    new AriesError('ARIES_E_ADDRESS_REFUSED', `the ${owner} does not accept ${who}`)
+  const refusesProxies = !allowForwarded && allow?.every((subnet) => !subnet.endsWith('/0'))
+  return (address, head) => {
     // A client that reset its connection before it was accepted has no address, but its request can be read.
     const isDenied = address === '' || denied?.has(address) === true
-    if (!isDenied && allowed?.has(address) !== false) return undefined
-    const who = address || 'a client without an address'
-    return new AriesError('ARIES_E_ADDRESS_REFUSED', `the ${owner} does not accept ${who}`)
+    if (isDenied || allowed?.has(address) === false)
+      return refusal(address || 'a client without an address')
+    if (!refusesProxies || head?.isOfUnknownClient !== true || !PRIVATE.has(address))
+      return undefined
+    return refusal(
+      'a request that a proxy has forwarded, unless the proxy is in front.trustedProxies and names its client in X-Forwarded-For',
+    )
   }
 }
 

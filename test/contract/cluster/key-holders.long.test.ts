@@ -41,7 +41,11 @@ const cluster = await TestCluster.start({
     { path: '/open/:key', worker },
     { path: '/basic/:key', worker, auth: basic },
     { path: '/task/*', task, auth: basic },
-    { path: '/jwt/:key', worker, auth: { jwt: { jwks: url, audience: 'shop', cookie: 'id' } } },
+    {
+      path: '/jwt/:key',
+      worker,
+      auth: { jwt: { jwks: url, anyIssuer: true, audience: 'shop', cookie: 'id' } },
+    },
     { path: '/named/:key', worker, auth: { forward: { url, headers: ['Remote-User'] } } },
     { path: '/group/:key', worker, auth: { forward: { url, headers: ['Remote-Groups'] } } },
   ],

@@ -51,9 +51,21 @@ const routes = [
   {
     path: '/claim',
     respond: {},
-    auth: { jwt: { jwks: provider.url, claims: { role: 'admin' }, timeoutMs: '1m' } },
+    auth: {
+      jwt: {
+        jwks: provider.url,
+        anyIssuer: true,
+        anyAudience: true,
+        claims: { role: 'admin' },
+        timeoutMs: '1m',
+      },
+    },
   },
-  { path: '/late-keys', respond: {}, auth: { jwt: { jwks: `${a}/silent`, timeoutMs: 50 } } },
+  {
+    path: '/late-keys',
+    respond: {},
+    auth: { jwt: { jwks: `${a}/silent`, anyIssuer: true, anyAudience: true, timeoutMs: 50 } },
+  },
   { path: '/tunnel', upstreams: [a], limits: { tunnelIdleTimeoutMs: 100 } },
   { path: '/*', upstreams: [a, b] },
 ]

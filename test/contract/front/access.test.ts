@@ -152,6 +152,46 @@ t.test('a login or an address', async (t) => {
   t.match(await front.ask('/out/x', { method: 'OPTIONS', headers: preflight }), { status: 204 })
 })
 
+t.test('`allow` does not take a proxy for its clients', async (t) => {
+  const respond = { body: 'in' }
+  const allow = ['127.0.0.1', '10.0.0.0/8', '198.51.100.7']
+  const auth = { basic: { users: { ann: hash('pw') } } }
+  const routes = [
+    { path: '/inner', respond, allow },
+    { path: '/either', respond, allow, auth, satisfy: 'any' },
+    { path: '/proxy', respond, allow, allowForwarded: true },
+    { path: '/deny', respond, deny: ['203.0.113.0/24'] },
+  ]
+  const untrusted = await sharedFront({ routes })
+  t.match(await untrusted.ask('/inner'), { status: 200 })
+  for (const headers of [
+    { 'x-forwarded-for': '203.0.113.9' },
+    { 'x-forwarded-for': '10.0.0.1' },
+    { forwarded: 'for=203.0.113.9' },
+    { 'x-real-ip': '203.0.113.9' },
+    { 'x-forwarded-proto': 'https' },
+    { via: '1.1 varnish' },
+  ]) {
+    t.match(await untrusted.ask('/inner', { headers }), { status: 403, text: /trustedProxies/ })
+    t.match(await untrusted.ask('/either', { headers }), { status: 401 })
+    t.match(await untrusted.ask('/proxy', { headers }), { status: 200 })
+    t.match(await untrusted.ask('/deny', { headers }), { status: 200 })
+  }
+  const trusted = await sharedFront({ routes, front: { trustedProxies: ['127.0.0.1'] } })
+  for (const [headers, status, name] of [
+    [{}, 200, 'a request of the proxy itself'],
+    [{ 'x-forwarded-for': '10.0.0.1' }, 200, 'an allowed client'],
+    [{ 'x-forwarded-for': '10.0.0.1, 127.0.0.1' }, 200, 'through two trusted proxies'],
+    [{ 'x-forwarded-for': '192.168.0.4, 198.51.100.7' }, 200, 'the proxy of an office'],
+    [{ 'x-forwarded-for': '203.0.113.9, 10.0.0.1' }, 403, 'a second proxy that is not trusted'],
+    [{ 'x-forwarded-for': '10.0.0.1, 203.0.113.9, 10.0.0.1' }, 403, 'with a forged beginning'],
+    [{ 'x-forwarded-for': 'unknown' }, 403, 'a client without an address'],
+    [{ 'x-real-ip': '203.0.113.9' }, 403, 'a header that Aries does not read'],
+  ] as const) {
+    t.match(await trusted.ask('/inner', { headers }), { status }, name)
+  }
+})
+
 t.test(
   'allows routes by the client address that the front trusts',
   NEEDS_LOOPBACK_RANGE,

@@ -1,7 +1,8 @@
 import { createServer as createHttp } from 'node:http'
 import t, { type Test } from 'tap'
+import { sharedFront } from '../../helpers/front.ts'
 import { dial } from '../../helpers/raw-socket.ts'
-import { listen } from '../../helpers/servers.ts'
+import { listen, serve } from '../../helpers/servers.ts'
 import { frontTo, get, logged } from './forwarding.ts'
 
 const PARENT = '00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01'
@@ -49,6 +50,30 @@ t.test('a request gets an id, or keeps that of a trusted proxy', async (t) => {
     const { seen } = await through(t, settings)
     for (const [lines, id] of cases) t.match((await seen(...lines)).all('x-request-id').join(), id)
   }
+})
+
+t.test('only a trusted proxy may name the client in `X-Real-IP` and its kind', async (t) => {
+  const names = ['X-Real-IP', 'True-Client-IP', 'CF-Connecting-IP', 'Client-IP', 'X-Client-IP']
+  const lines = [...names, 'X_Real_IP'].map((name) => `${name}: 10.0.0.9`)
+  for (const [settings, passed] of [
+    [{}, []],
+    [{ trustedProxies }, ['10.0.0.9']],
+  ] as const) {
+    const { all } = await (await through(t, settings)).seen(...lines)
+    for (const name of names) t.same(all(name.toLowerCase()), passed, name)
+    t.same(all('x_real_ip'), [], 'what servers of CGI take for it')
+  }
+})
+
+t.test('a login service gets `True-Client-IP` only from a trusted proxy', async (t) => {
+  const { url } = await serve(t, (req, res) =>
+    res.writeHead(401).end(req.headers['true-client-ip']),
+  )
+  const routes = [{ path: '/*', respond: {}, auth: { forward: { url } } }]
+  const headers = { 'True-Client-IP': '10.0.0.9' }
+  t.equal((await (await sharedFront({ routes })).ask('/', { headers })).text, '')
+  const behindProxy = await sharedFront({ routes, front: { trustedProxies } })
+  t.equal((await behindProxy.ask('/', { headers })).text, '10.0.0.9')
 })
 
 t.test('a trace goes on, or begins, with its part of samples', async (t) => {

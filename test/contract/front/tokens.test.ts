@@ -14,7 +14,13 @@ t.test('a cache behind the front sees every kind of login, and tells users apart
   )
   const url = service.url
   const users = { ann: hash('pw'), bob: hash('pw') }
-  const jwt = { jwks: url, cookie: 'id', headers: { 'X-User': 'sub' } }
+  const jwt = {
+    jwks: url,
+    anyIssuer: true,
+    anyAudience: true,
+    cookie: 'id',
+    headers: { 'X-User': 'sub' },
+  }
   const forward = { url, headers: ['X-User'] }
   const { ask } = await frontWith([
     { path: '/basic', upstreams, auth: { basic: { users, userHeader: 'X-User' } } },
@@ -143,6 +149,7 @@ t.test('tokens of several providers', async (t) => {
     {
       jwks: staff.jwks,
       issuer: 'https://staff',
+      anyAudience: true,
       headers: { 'X-User': 'sub' },
       claims: { on: '1' },
     },
@@ -166,3 +173,25 @@ t.test('tokens of several providers', async (t) => {
   t.match(await ask('/'), { status: 401, text: /has no token/ })
   t.match(await ask('/', { authorization: 'Bearer x' }), { status: 401, text: /not valid/ })
 })
+
+t.test(
+  'a provider that would let strangers in is refused, unless a line asks for it',
+  async (t) => {
+    const safe = { jwks: 'https://id.example/keys', issuer: 'https://id.example', audience: 'shop' }
+    const { front } = await frontWith([{ path: '/*', respond: {} }])
+    const load = (jwt: object) =>
+      front.reload({ routes: [{ path: '/*', respond: {}, auth: { jwt } }] })
+    for (const [change, why, cure] of [
+      [{ audience: undefined }, /auth\.jwt: has no `audience`/, { anyAudience: true }],
+      [{ audience: undefined }, /auth\.jwt: has no `audience`/, { claims: { aud: 'shop' } }],
+      [{ issuer: undefined }, /auth\.jwt: has no `issuer`/, { anyIssuer: true }],
+      [{ jwks: 'http://id.example/keys' }, /auth\.jwt\.jwks: is plain HTTP/, { plainHttp: true }],
+      [{ jwks: 'http://id.example/keys' }, /is plain HTTP/, { jwks: 'http://[::1]:1/keys' }],
+      [{ anyAudience: true }, /anyAudience: contradicts `audience`/, { audience: undefined }],
+    ] as const) {
+      await t.rejects(load({ ...safe, ...change }), why)
+      await t.resolves(load({ ...safe, ...change, ...cure }))
+    }
+    await t.rejects(load([safe, { ...safe, audience: undefined }]), /jwt\[1\]: has no `audience`/)
+  },
+)

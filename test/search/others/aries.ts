@@ -281,6 +281,7 @@ export class Aries {
       basic: { users: Object.fromEntries(hashes), userHeader: 'X-User' },
       jwt: {
         jwks: `${url}/keys`,
+        anyIssuer: true,
         audience: names,
         cookie: 'token',
         headers: { 'X-User': 'sub' },
@@ -291,6 +292,8 @@ export class Aries {
     const listed = addresses === 'deny' ? USERS.filter((user) => !near.includes(user)) : near
     const list = addresses && {
       [addresses.split(' ')[0]!]: [...listed, nobody].flatMap(addressesOf),
+      // Clients that pose as others send the headers of a proxy from loopback addresses.
+      allowForwarded: addresses !== 'deny',
     }
     if (login === undefined) return { ...list }
     if (login === 'certificate') return { ...list, headers: { 'X-Subject': '*' } }
