@@ -152,7 +152,7 @@ const proxying = {
   tryFiles: text
     .optional()
     .describe(
-      'Folder, relative to this file. If the folder has a file at the path that the upstreams would get, the front serves that file for GET and HEAD. Folders and hidden files are left to the upstreams.',
+      'Folder, relative to this file. If the folder has a file at the path that the upstreams would get, the front serves that file for GET and HEAD. Folders, hidden files and scripts such as `*.php` are left to the upstreams.',
     ),
   forwarder: z
     .enum(['aries', 'http-proxy'])

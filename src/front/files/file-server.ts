@@ -26,6 +26,9 @@ const NO_FILE = 'there is no such file'
 /** Types of text that browsers would read in a legacy encoding without a `charset`. */
 const UTF8_TYPE = /^text\/|^application\/(?:javascript|json)$/
 
+/** Programs that a web server runs. They lie among the files of a site, and their source often has passwords. */
+const SERVER_SCRIPT = /\.(?:php\d?|phtml|cgi|aspx?|as[hm]x|jspx?|cf[cm]|cshtml|shtml)$/i
+
 export class FileServer implements ServedFolder {
   readonly #config: FilesConfig
   readonly #finder: FileFinder
@@ -41,10 +44,11 @@ export class FileServer implements ServedFolder {
     this.#mime = (require('mime') as { default: typeof Mime }).default
   }
 
-  /** Whether `path` names a file, and not a folder. */
+  /** For `tryFiles`: whether `path` names a file to send, and neither a folder nor a script of the upstreams. */
   has(path: string): boolean | Promise<boolean> {
     if (path.endsWith('/')) return false
-    const isFile = (found: Found): boolean => found?.kind === 'file'
+    const isFile = (found: Found): boolean =>
+      found?.kind === 'file' && !SERVER_SCRIPT.test(found.path)
     const found = this.#finder.find(path)
     return found instanceof Promise ? found.then(isFile) : isFile(found)
   }

@@ -181,7 +181,13 @@ t.test('removes families of headers, and sets the flags of cookies', async (t) =
 
 t.test('serves a file if it exists, single files, and pages for its own errors only', async (t) => {
   const dir = t.testdir({
-    public: { 'a b.txt': 'file', '.env': 'hidden', folder: { 'index.html': 'index' } },
+    public: {
+      'a b.txt': 'file',
+      '.env': 'hidden',
+      'config.php': 'source',
+      'Old.ASPX': 'source',
+      folder: { 'index.html': 'index' },
+    },
     'error.html': 'page {status}',
   })
   const files = join(dir, 'public')
@@ -210,6 +216,9 @@ t.test('serves a file if it exists, single files, and pages for its own errors o
     '/folder': 'app',
     '/folder/': 'app',
     '/.env': 'app',
+    '/config.php': 'app',
+    '/config%2Ephp?a.txt': 'app',
+    '/Old.ASPX': 'app',
     '/static/12ab../error.html': 'page 404',
     '/down': 'page 502',
   }
