@@ -11,6 +11,9 @@ import type { ConfigFile } from '../../config/schema.ts'
 import type { Connection } from '../../net/connection.ts'
 import type { EngineHooks, ExchangeRecord } from '../plan/exchange-record.ts'
 
+/** The log has the addresses of clients and their paths, so other users of the machine may not read a new file. */
+const FILE_MODE = 0o640
+
 const MONTHS = 'Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec'.split(' ')
 /** Characters that could end the quoted request early or control a terminal. */
 const UNSAFE = /["\\\p{Cc}]/gu
@@ -104,6 +107,7 @@ class AccessFile {
       dest: file === STDOUT ? 1 : file,
       sync: false,
       append: true,
+      mode: FILE_MODE,
       minLength: FLUSH.bytes,
       periodicFlush: FLUSH.intervalMs,
       maxLength: WAITING_BYTES_MAX,
@@ -178,7 +182,7 @@ export async function checkAccessFile(file: string): Promise<void> {
 }
 
 async function createFile(file: string): Promise<void> {
-  await (await open(file, 'a')).close()
+  await (await open(file, 'a', FILE_MODE)).close()
 }
 
 /** Undefined when the file does not exist. */

@@ -1,5 +1,5 @@
 import { once } from 'node:events'
-import { existsSync, mkdirSync, readFileSync, renameSync } from 'node:fs'
+import { existsSync, mkdirSync, readFileSync, renameSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import t from 'tap'
 import { sharedFront } from '../../helpers/front.ts'
@@ -141,6 +141,8 @@ t.test('creates a moved log file again, and can be started and stopped by a relo
   )
   t.match(linesOf(file)[0], /after/)
   t.match(linesOf(moved)[0], /before/)
+  for (const each of [file, moved])
+    t.equal(statSync(each).mode & 0o007, 0, 'other users cannot read it')
 
   await front.reload(config({ file: other }))
   await ask('elsewhere')
