@@ -180,6 +180,12 @@ const rows = {
       'The target failed after it received the request, and the request could not be retried safely. It may or may not have been applied.',
     todo: 'Check the state before you retry. With an `Idempotency-Key`, a retry is never applied twice, except for what a class with `interleaving` changed before a wait.',
   },
+  ARIES_E_ORIGIN_REFUSED: {
+    status: 403,
+    means:
+      'A page of another site has asked for a WebSocket of a route with `auth`, and the browser has sent a password or cookies along.',
+    todo: 'List the origin of the page in `cors.origins` of the route, with `credentials: true`. A proxy in front of Aries has to pass `Host` on.',
+  },
   ARIES_E_ADDRESS_REFUSED: {
     status: 403,
     means: 'The route does not accept requests from the address of the client.',

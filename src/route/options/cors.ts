@@ -74,7 +74,7 @@ const schema = ({ z, fieldName, quantity }: Values) => ({
     .optional(),
 })
 
-type CorsConfig = NonNullable<Settings<typeof schema>['cors']>
+export type CorsConfig = NonNullable<Settings<typeof schema>['cors']>
 
 export const cors = routeOption({
   on: 'all',
@@ -96,18 +96,12 @@ const OWN = [
 class Cors implements Step {
   readonly #config: CorsConfig
   readonly #isOpen: boolean
-  readonly #exact: ReadonlySet<string>
-  /** Wildcard origins, split at the `*`. */
-  readonly #below: readonly (readonly [scheme: string, end: string])[]
+  readonly #allows: (origin: string) => boolean
 
   constructor(config: CorsConfig) {
     this.#config = config
     this.#isOpen = config.origins.includes(ANY_ORIGIN)
-    this.#exact = new Set(config.origins)
-    this.#below = config.origins.flatMap((origin) => {
-      const at = origin.indexOf('*.')
-      return at < 0 ? [] : [[origin.slice(0, at), origin.slice(at + 1)] as const]
-    })
+    this.#allows = originTest(config.origins)
   }
 
   preflight(head: RequestHead, requestedMethod: string): Reply {
@@ -153,14 +147,21 @@ class Cors implements Step {
     if (!this.#isOpen) headers.push(['vary', 'Origin'])
     return headers
   }
+}
 
-  #allows(origin: string): boolean {
-    if (this.#exact.has(origin)) return true
-    return this.#below.some(
+/** Returns a test for whether `origins` list an origin, by its name or by a wildcard. */
+export function originTest(origins: readonly string[]): (origin: string) => boolean {
+  const exact = new Set(origins)
+  const below = origins.flatMap((origin) => {
+    const at = origin.indexOf('*.')
+    return at < 0 ? [] : [[origin.slice(0, at), origin.slice(at + 1)] as const]
+  })
+  return (origin) =>
+    exact.has(origin) ||
+    below.some(
       ([scheme, end]) =>
         origin.startsWith(scheme) &&
         origin.endsWith(end) &&
         /^[a-z0-9_.-]+$/.test(origin.slice(scheme.length, -end.length)),
     )
-  }
 }

@@ -7,6 +7,7 @@ import { cookieFlags } from './cookie-flags.ts'
 import { cors } from './cors.ts'
 import { encodedSlashes } from './encoded-slashes.ts'
 import { errorPages } from './error-pages.ts'
+import { foreignPages } from './foreign-pages.ts'
 import { grpcWeb } from './grpc-web.ts'
 import { hedge } from './hedge.ts'
 import { idempotency } from './idempotency.ts'
@@ -27,6 +28,7 @@ const LIST = [
   latencyTarget,
   priority,
   cors,
+  foreignPages,
   errorPages,
   rateLimits,
   responseHeaders,

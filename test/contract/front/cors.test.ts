@@ -1,6 +1,8 @@
 import t from 'tap'
 import { sharedFront } from '../../helpers/front.ts'
+import { askHttp2, session } from '../../helpers/http2.ts'
 import { CLOSED_URL, serve } from '../../helpers/servers.ts'
+import { basic, hash, userEcho } from './logins.ts'
 
 t.test('adds CORS headers for the origins that the route allows', async (t) => {
   const origin = await serve(t, (req, res) => {
@@ -96,4 +98,51 @@ t.test('adds CORS headers for the origins that the route allows', async (t) => {
     status: 502,
     'access-control-allow-origin': '*',
   })
+})
+
+t.test('a page of another site opens no WebSocket with the login of its visitor', async (t) => {
+  const upstreams = await userEcho(t)
+  const auth = { basic: { users: { ann: hash('pw') } } }
+  const partner = 'https://partner.example'
+  const front = await sharedFront({
+    routes: [
+      { path: '/own', upstreams, auth },
+      { path: '/listed', upstreams, auth, cors: { origins: [partner], credentials: true } },
+      { path: '/any', upstreams, auth, cors: { origins: ['*'] } },
+      { path: '/chosen', upstreams, auth, headers: { Origin: partner } },
+      { path: '/service', upstreams, auth: { forward: { url: upstreams[0] } } },
+      { path: '/open', upstreams },
+    ],
+  })
+  const login = basic('ann', 'pw')
+  const other = 'https://other.example'
+  const host = 'api.shop.example'
+  for (const [path, origin, sent, status] of [
+    ['/own', other, login, 403],
+    ['/own', 'null', login, 403],
+    ['/own', 'https://shop.example.org', login, 403],
+    ['/own', 'https://app.shop.example:8443', login, 200],
+    ['/own', 'capacitor://localhost', login, 200],
+    ['/own', undefined, login, 200],
+    ['/own', 'http://10.1.0.5', { ...login, host: '10.0.0.5' }, 403],
+    ['/own', 'http://10.0.0.5:5173', { ...login, host: '10.0.0.5' }, 200],
+    ['/listed', partner, login, 200],
+    ['/listed', other, login, 403],
+    ['/any', other, login, 403],
+    ['/chosen', partner, login, 200],
+    ['/service', other, { cookie: 'session=1' }, 403],
+    ['/service', other, { cookie: 'session=1', authorization: 'Bearer token' }, 200],
+    ['/service?token=1', other, {}, 200],
+    ['/open', other, login, 200],
+  ] as const) {
+    const headers = { host, origin, connection: 'upgrade', upgrade: 'websocket', ...sent }
+    const text = status === 403 ? /ARIES_E_ORIGIN_REFUSED/ : /^\{/
+    t.match(await front.ask(path, { headers }), { status, text }, `${path} from ${origin}`)
+  }
+  const request = { ':path': '/own', origin: other, ...login }
+  const http2 = session(t, front.port)
+  t.match(await askHttp2(http2, request), { status: 200 }, 'CORS decides on other requests')
+  const handshake = { ...request, ':method': 'CONNECT', ':protocol': 'websocket' }
+  const answer = await askHttp2(http2, { ...handshake, 'sec-websocket-version': '13' })
+  t.match(answer, { status: 403, body: /ARIES_E_ORIGIN_REFUSED/ })
 })
