@@ -3,7 +3,6 @@ map: ./cluster.yaml
 key: ${ARIES_CLUSTER_KEY}
 encryption: required
 # A pod under a CPU limit stands still for moments, which the default would take for its death.
-gossip: { preset: lan }
 store: postgres://aries:${PGPASSWORD}@postgres/aries
 host: { processes: auto }
 listeners:

@@ -103,7 +103,7 @@ export const EXAMPLES: Readonly<Record<string, string>> = {
     'listeners:\n  - { tcp: 0.0.0.0:9000, worker: ../workers/counter.ts, key: lobby }',
   'listeners[] with tcp, backend': `${backend('upstreams: [tcp://10.0.0.5:5432]')}\nlisteners:\n  - { tcp: 0.0.0.0:5432, backend: app }`,
   certificate: 'certificate: { cert: ./member.pem, key: ./member.key, ca: ./ca.pem }',
-  gossip: 'gossip: { preset: lan }',
+  gossip: 'gossip: { preset: wan }',
   front: 'front: { shards: 4, bodyBytesMax: 1GiB, trustedProxies: [10.0.0.0/8] }',
   'front.http2': 'front:\n  http2: { streamsMax: 200, sessionMemoryMb: 32 }',
   'front.trace': 'front:\n  trace: { sample: 0.05 }',
