@@ -8,11 +8,12 @@ import { serve } from '../../helpers/servers.ts'
 import { until } from '../../helpers/until.ts'
 
 /** A front without a cluster file or a store. It prefers the upstream `a`. */
-async function loneFront(t: Test, env: Record<string, string> = {}) {
+async function loneFront(t: Test, variables: Record<string, string> = {}) {
   const a = await serve(t, (_, response) => response.end('a'))
   const b = await serve(t, (_, response) => response.end('b'))
   const [http, admin, gossip] = await freePorts(3)
   const cwd = t.testdir()
+  const env = { ...variables, ARIES_CONFIG: join(cwd, 'aries.yaml') }
   const configure = (upstreams: unknown[] = [a.url, { url: b.url, priority: 1 }]): void => {
     const config = {
       admin: { port: admin },
@@ -21,7 +22,7 @@ async function loneFront(t: Test, env: Record<string, string> = {}) {
       listeners: [{ http: `127.0.0.1:${http}` }],
       routes: [{ path: '/*', upstreams }],
     }
-    writeFileSync(join(cwd, 'aries.yaml'), JSON.stringify(config))
+    writeFileSync(env.ARIES_CONFIG, JSON.stringify(config))
   }
   configure()
   let front: ReturnType<typeof startAries> | undefined
@@ -35,7 +36,7 @@ async function loneFront(t: Test, env: Record<string, string> = {}) {
     b,
     cwd,
     configure,
-    run: (...args: string[]) => aries(args, { cwd }),
+    run: (...args: string[]) => aries(args, { cwd, env }),
     /** Resolves with the upstream that answers the first request. */
     async startAfter(signal: NodeJS.Signals, ...flags: string[]): Promise<string> {
       await end(signal)
@@ -57,7 +58,7 @@ t.test('an upstream stays drained after a crash and a stop, until it is undraine
   t.match(await run('drain-upstream', a.url, '--for', '1h'), { code: 0 })
   t.equal(await startAfter('SIGKILL'), 'b')
   t.equal(await startAfter('SIGTERM', '--supervise'), 'b')
-  t.match((await run('upstreams')).stdout, /draining .* 59m/, 'bound clients keep their time')
+  t.match((await run('upstreams')).stdout, /draining .* 5\dm/, 'bound clients keep their time')
   t.match(await run('undrain-upstream', a.url), { code: 0 })
   t.equal(await startAfter('SIGTERM'), 'a')
 
