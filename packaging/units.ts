@@ -7,6 +7,7 @@ function packaged(name: string): string {
   return readFileSync(join(ROOT, 'config/deploy', name), 'utf8')
     .replace(/^# Absolute paths: .*\n/m, '')
     .replaceAll('/usr/bin/node /srv/aries/node_modules/aries/src/cli/bin.js', '/usr/bin/aries')
+    .replaceAll('/srv/aries/node_modules/', '/usr/lib/aries/node_modules/')
     .replaceAll('/srv/aries/config/', '/etc/aries/')
     .replaceAll(' docs/', ' /usr/share/doc/aries/docs/')
 }
@@ -21,6 +22,8 @@ export function units(): Record<string, string> {
       .replaceAll('%i', 'f1'),
     'aries-front@.service': front,
     'aries-node@.service': packaged('aries-node@.service'),
+    'aries-firewall.socket': packaged('aries-firewall.socket'),
+    'aries-firewall@.service': packaged('aries-firewall@.service'),
     'aries-postgres-watcher.service': packaged('postgres/aries-postgres-watcher.service'),
   }
 }

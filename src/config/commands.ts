@@ -40,7 +40,8 @@ export class Commands {
     const cwd = projectFolderOf(this.#document.file)
     const command = { ...settings, name, cwd, pin: pin === undefined ? undefined : listOf(pin) }
     if (!this.#all.has(name)) this.#check(command, path)
-    this.#all.set(name, command)
+    // One of the routes that share a command can say `behindFirewall` for all.
+    this.#all.set(name, { ...this.#all.get(name), ...command })
     const entry = { url: commandUrl(name), priority: 0, drain: false, capacity }
     return {
       ...others,

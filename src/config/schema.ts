@@ -204,10 +204,14 @@ export type ModuleName = string
 
 /** A validated configuration as the processes use it. All paths are absolute. */
 export interface Config
-  extends Omit<ConfigFile, 'map' | 'classes' | 'key' | 'keyFile' | 'routes' | 'listeners'> {
+  extends Omit<
+    ConfigFile,
+    'map' | 'classes' | 'key' | 'keyFile' | 'routes' | 'listeners' | 'push'
+  > {
   readonly gossip: ConfigFile['gossip'] & { readonly preset: GossipPreset }
   routes: Route[]
   listeners: Listener[]
+  push: Omit<ConfigFile['push'], 'linkedFolders'> & { linkedFolders: string[] }
   /** The files of users that `routes` contain. */
   readonly userFiles?: readonly string[]
   readonly userFileWarnings?: readonly string[]
@@ -221,6 +225,8 @@ export interface Config
   readonly codeRelease?: string
   /** With `release`. It belongs to `codeRelease`. */
   readonly codeStart?: CodeStart
+  /** With `release`: a push brings it and can still be refused, unlike a rollback. */
+  readonly isNew?: boolean
   /** With `release`: where that stored release asks for a behaviour that Aries does not have. */
   readonly upgradeNotes?: readonly string[]
   /** With `release`: an earlier Aries has run its tasks and workers in the directory of the member. */

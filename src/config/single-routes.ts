@@ -38,7 +38,7 @@ export function* singleRoutes(
 function withTarget(route: WrittenRoute, path: KeyPath, backends: Backends) {
   if ('command' in route) {
     // Fronts get the routes, and need neither the line nor the variables.
-    const { command: _command, env: _env, capacity: _capacity, ...rest } = route
+    const { command: _command, env: _env, capacity: _capacity, behindFirewall: _, ...rest } = route
     return { ...rest, ...backends.ofCommand(route, path) }
   }
   if ('upstreams' in route || 'backend' in route)

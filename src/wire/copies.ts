@@ -81,6 +81,8 @@ export interface CopyInfo {
   readonly ageMs: number
   /** Why a copy that has been starting for some seconds is not ready. Completes "it". */
   readonly delay?: string
+  /** It listens on more than loopback, and Aries has not closed its port. */
+  readonly isOpen?: true
   /** How the last start has failed. Completes "the copy". */
   readonly lastEnd?: string
 }

@@ -14,7 +14,7 @@ const CONTROL = readFileSync(join(import.meta.dirname, '../../packaging/debian/c
 /** `apt-get` installs these packages with Aries, and a Debian without a network cannot fetch them. */
 const RECOMMENDED = /^Recommends: (.*)$/m.exec(CONTROL)![1]!.replaceAll(',', '')
 const PACKAGES = {
-  bookworm: `${RECOMMENDED} needrestart sudo curl bash-completion zsh`,
+  bookworm: `${RECOMMENDED} nftables needrestart sudo curl bash-completion zsh`,
   'bookworm-postgres':
     'postgresql-15 pg-auto-failover-cli postgresql-15-auto-failover iputils-ping',
 }
@@ -59,6 +59,7 @@ export class Debian {
   readonly #cgroups: readonly string[]
   readonly #options: readonly string[]
   #nspawn: ChildProcess | undefined
+  #cables = 0
 
   /** `root` must not exist. */
   constructor(root: string, { image = 'bookworm', networkOfPid, mounts = {} }: DebianInit = {}) {
@@ -144,6 +145,16 @@ export class Debian {
     if (code === 0) return stdout.trim()
     const log = await this.try('journalctl --no-pager --lines 30')
     throw new Error(`${script}: exit code ${code}\n${stdout}${stderr}\n${log.stdout}`)
+  }
+
+  /** Whether another machine, on a cable that exists for this call, can connect to the port. */
+  isReachedAt(port: number): boolean {
+    const n = ++this.#cables
+    const script = `ip link add own type veth peer name cable${n} netns ${this.#init}
+      nsenter --target ${this.#init} --net sh -ec 'ip address add 10.77.${n}.1/24 dev cable${n}; ip link set cable${n} up'
+      ip address add 10.77.${n}.2/24 dev own; ip link set own up
+      timeout 4 bash -c '</dev/tcp/10.77.${n}.1/${port}' && echo reached || true`
+    return execFileSync('unshare', ['--net', 'sh', '-ec', script]).includes('reached')
   }
 
   /** Starts a module of this machine in the network of the Debian, which has no Node. */

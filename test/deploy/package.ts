@@ -29,6 +29,11 @@ routes:
   - { path: /, upstreams: [http://127.0.0.1:3000] }
 `
 const WORKER_ROUTE = '  - { path: /counter/:key, worker: ./counter.ts }\n'
+/** It answers with its port, which it opens on all addresses. */
+const COMMAND_ROUTE = `  - path: /port
+    allow: [127.0.0.1, '::1']
+    command: [node, -e, 'http.createServer((_, response) => response.end(process.env.PORT)).listen(process.env.PORT)']
+`
 const CLUSTER = `cluster: shop
 epoch: 1
 fronts: [{ id: f1, host: 127.0.0.1, gossip: 7100, admin: 7310 }]
@@ -106,6 +111,13 @@ async function versions(): Promise<string[]> {
   return (status as { version: string }[]).map((member) => member.version)
 }
 
+async function assertCopiesClosed(t: Test): Promise<void> {
+  await until('a copy responds', async () => (await get('/port')) !== '')
+  t.ok(debian.isReachedAt(443), 'another machine reaches the listener')
+  t.notOk(debian.isReachedAt(Number(await get('/port'))), 'but no copy')
+  t.notMatch(await debian.run('aries status 2>&1'), 'more than loopback')
+}
+
 await debian.boot()
 
 await step('the archive runs without Node, also through a link', async (t) => {
@@ -130,7 +142,12 @@ await step('installing starts nothing, and the shipped configuration serves', as
   )
   await debian.run('systemctl stop aries-node@of-npm')
   t.equal((await debian.try('systemctl is-active aries')).stdout, 'inactive\n')
-  t.equal(await debian.run('systemd-analyze verify aries{,-front@f2,-node@n1}.service 2>&1'), '')
+  t.equal(
+    await debian.run(
+      'systemd-analyze verify aries{,-front@f2,-node@n1,-firewall@1}.service aries-firewall.socket 2>&1',
+    ),
+    '',
+  )
   t.notMatch(await debian.run('aries check 2>&1'), 'warning')
   await debian.run('systemctl enable --now aries')
   t.match(await debian.run('curl --silent http://localhost/'), 'Aries is running')
@@ -185,7 +202,7 @@ await step('a load balancer with HTTPS serves, and its log is rotated', async (t
 await step('a worker imports aries', async (t) => {
   await debian.run('systemctl stop aries')
   writeFiles(join(debian.root, 'etc/aries'), {
-    'aries.yaml': CONFIG + WORKER_ROUTE,
+    'aries.yaml': CONFIG + WORKER_ROUTE + COMMAND_ROUTE,
     'cluster.yaml': CLUSTER,
     'counter.ts': COUNTER,
   })
@@ -198,6 +215,22 @@ await step('a worker imports aries', async (t) => {
   await debian.run(`chmod 644 /etc/aries/counter.ts; aries check; systemctl enable --now ${UNITS}`)
   await until('the worker responds', async () => (await count()) > 0)
   t.match(await debian.run('cd /usr; sudo aries ps'), 'counter/a')
+})
+
+await step('the ports of copies are closed, whatever happens to the firewall', async (t) => {
+  await assertCopiesClosed(t)
+  await debian.run('systemctl start nftables; systemctl reload nftables')
+  await assertCopiesClosed(t)
+  const own = 'nft list table inet filter'
+  const rules = await debian.run(own)
+  await debian.run("systemctl kill --signal KILL 'aries-firewall@*'")
+  await until('they are closed again', async () => !debian.isReachedAt(Number(await get('/port'))))
+  t.equal(await debian.run(own), rules, 'the rules of the owner are the same')
+  await debian.run("systemctl stop aries-firewall.socket; systemctl stop 'aries-firewall@*'")
+  const warns = async (): Promise<boolean> =>
+    (await debian.run('aries status 2>&1')).includes('more than loopback')
+  await until('the status warns without the socket, which 0.9.0 does not have', warns)
+  t.ok(debian.isReachedAt(Number(await get('/port'))))
 })
 
 await step('a newer package and a reload fail no request', async (t) => {
@@ -228,6 +261,7 @@ await step('a newer package and a reload fail no request', async (t) => {
   t.strictSame(worker.failures, [], `of ${worker.served} to the worker`)
   t.equal(await count(), before + worker.served + 1, 'each was counted once')
   t.strictSame(await versions(), [NEWER, NEWER, NEWER])
+  await assertCopiesClosed(t)
 })
 
 await step('it serves after a reboot', async (t) => {
@@ -237,6 +271,7 @@ await step('it serves after a reboot', async (t) => {
   t.equal(await debian.run(`systemctl is-active ${UNITS}`), 'active\nactive\nactive')
   await until('the worker responds', async () => (await get('/counter/b')) !== '')
   t.equal(await count(), before + 1)
+  await assertCopiesClosed(t)
 })
 
 await step('removing stops it, and keeps configuration and data', async (t) => {
@@ -244,6 +279,7 @@ await step('removing stops it, and keeps configuration and data', async (t) => {
   await debian.run('apt-get remove --yes aries')
   t.equal(await debian.run('find /proc -maxdepth 1 -user aries'), '', 'no process is left')
   t.equal(await debian.run('find /usr /lib/ -name "aries*"'), '', 'nor a file of the program')
+  t.notMatch(await debian.run('nft list tables; ls /run'), /aries.(copies|firewall)/)
   await debian.run(`apt-get install --yes ${DEB}; systemctl start ${UNITS}`)
   await until('the worker responds', async () => (await get('/counter/b')) !== '')
   t.equal(await count(), before + 1)

@@ -43,6 +43,7 @@ t.test('aries dev does not start the cluster of the service', async (t) => {
 t.test('the units of the package name only its own files', async (t) => {
   for (const [name, text] of Object.entries(units())) {
     t.notMatch(text, /\/srv\/|\/usr\/bin\/node/, name)
-    t.match(text, /^ExecStart=\/usr\/bin\/aries /m, name)
+    if (name.endsWith('.service'))
+      t.match(text, /^ExecStart=(\/usr\/bin\/aries |\/bin\/sh \/usr\/lib\/aries\/)/m, name)
   }
 })

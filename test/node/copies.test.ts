@@ -16,7 +16,12 @@ const log = { info: nothing, error: nothing, child: () => log } as unknown as Lo
 
 function configOf(settings: object = {}): Config {
   const web = { ...commandSchema.parse({ command: 'serve', ...settings }), name: 'web', cwd: '/' }
-  return { commands: new Map([['web', web]]), jobs: { output: '/var/jobs' } } as unknown as Config
+  return {
+    commands: new Map([['web', web]]),
+    routes: [],
+    listeners: [],
+    jobs: { output: '/var/jobs' },
+  } as unknown as Config
 }
 
 class TestNode {

@@ -31,7 +31,13 @@ export const routeCommandKeys = {
     .record(z.string().regex(/^[A-Za-z_]\w*$/, 'is not a valid name of a variable'), argument)
     .optional()
     .describe(
-      'Further variables of the program. `$PORT` in a value stands for its port. Absent: it has the variables of tasks, without those of the cluster key and of the password of the store.',
+      'Further variables of the program. `$PORT` in a value stands for its port. Absent: it has the variables of tasks.',
+    ),
+  behindFirewall: z
+    .boolean()
+    .optional()
+    .describe(
+      '`true`: your own firewall closes the ports of the copies to other machines. Absent: where Aries cannot close them, a push or deploy refuses a program behind `auth`, `allow`, `deny` or `clientAuth` that listens on more than loopback.',
     ),
 }
 

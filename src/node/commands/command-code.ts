@@ -6,6 +6,7 @@ import type { Config } from '../../config/schema.ts'
 import { withOutput } from '../../wire/copies.ts'
 import { addTurns, noTurns, type Tally, type TurnTotals } from '../../wire/trial.ts'
 import { commandEnvironment } from './environment.ts'
+import { guardOf, openWords } from './guards.ts'
 import type { CopyEnd } from './relay/relay-ipc.ts'
 import { Seat, type SeatDeps } from './seat.ts'
 
@@ -19,6 +20,14 @@ export interface CommandPlace {
   readonly isDev: boolean
 }
 
+export interface CodeSource {
+  readonly config: CommandConfig
+  readonly generation: number
+  readonly all: Config
+  /** A push or a deploy brings it, and may be refused. Otherwise it has to serve, as after a start or in a rollback. */
+  readonly isNew: boolean
+}
+
 export class CommandCode {
   readonly config: CommandConfig
   readonly generation: number
@@ -29,6 +38,8 @@ export class CommandCode {
   readonly #deps: SeatDeps
   readonly #node: string
   readonly #release: Pick<Config, 'codeStart' | 'secretVariables' | 'release' | 'jobs'>
+  /** Why its first copies must not be open to other machines. */
+  readonly #guard: string | undefined
   readonly #crashes: (CopyEnd & { readonly atMs: number })[] = []
   #periods = [noTurns(), noTurns()] as const
   #periodMs: number
@@ -36,11 +47,12 @@ export class CommandCode {
   constructor(
     deps: SeatDeps,
     { node, isDev }: CommandPlace,
-    { config, generation, all }: { config: CommandConfig; generation: number; all: Config },
+    { config, generation, all, isNew }: CodeSource,
   ) {
     this.#deps = deps
     this.#node = node
     this.#release = all
+    this.#guard = isNew && !isDev ? guardOf(all, config.name) : undefined
     this.#periodMs = deps.clock.nowMs()
     this.config = config
     this.generation = generation
@@ -86,6 +98,7 @@ export class CommandCode {
     seat.start({
       config,
       env: commandEnvironment({ ...this.#release, secretVariables }, config),
+      openFailure: this.#guard && !seat.hasBeenReady ? openWords(this.#guard) : undefined,
       isPushed: release !== undefined,
       groupFile: config.lifecycle === 'stop-first' ? file : undefined,
     })

@@ -1,7 +1,9 @@
 /** What a node says about its commands in `aries status` and its metrics. */
 import { isDeepStrictEqual } from 'node:util'
+import { DEV } from '../../config/running.ts'
 import type { Config } from '../../config/schema.ts'
 import type { Copies } from './copies.ts'
+import { openCommands } from './guards.ts'
 
 /** Whether the first copies of the node are starting. The node is not ready meanwhile. */
 export function isStarting(copies: Copies): boolean {
@@ -22,6 +24,7 @@ export function commandNotes(copies: Copies, config: Config): string[] {
   return [
     ...(isStarting(copies) ? ['the copies of its commands are starting'] : []),
     ...new Set(delays),
+    ...(process.env[DEV] === '1' ? [] : openCommands(config, copies.infos)),
     ...changed.map(
       ([name]) =>
         `the command ${name} has changed in the configuration; \`aries deploy\` starts it`,

@@ -55,10 +55,13 @@ export class CommandRollout {
   async start(config: Config): Promise<void> {
     const copies = this.#copies
     const { generation, codes } = this.#next
+    const isNew = config.release === undefined || config.isNew === true
     for (const [name, command] of config.commands ?? []) {
       const old = copies.accepted.codes.get(name)
       // A removed command only serves until the fronts have dropped its routes.
-      const code = command.isRemoved ? old : copies.codeOf(command, generation, config)
+      const code = command.isRemoved
+        ? old
+        : copies.codeOf({ config: command, generation, all: config, isNew })
       if (code) codes.set(name, code)
     }
     this.#fresh = [...codes.values()].filter((code) => code.generation === generation)

@@ -6,7 +6,6 @@ import { isDeepStrictEqual } from 'node:util'
 import type { FinishTime } from '../../base/finish-time.ts'
 import type { Logger } from '../../base/log.ts'
 import { type Clock, sleep, type TimerHandle } from '../../base/world.ts'
-import type { CommandConfig } from '../../config/schema/command.ts'
 import type { Config } from '../../config/schema.ts'
 import type { CopiesQuestion, CopyInfo, CopyList, ListedCopy } from '../../wire/copies.ts'
 import type { Tally } from '../../wire/trial.ts'
@@ -14,7 +13,7 @@ import { FIRST_GENERATION } from '../processes/code-images.ts'
 import { GENERATIONS_MAX, GRACE_MS } from '../running-work/old-processes.ts'
 import { AskingFronts } from './asking-fronts.ts'
 import { closingStep } from './closing.ts'
-import { CommandCode, type CommandPlace } from './command-code.ts'
+import { type CodeSource, CommandCode, type CommandPlace } from './command-code.ts'
 import type { CopyRunner } from './relay-process.ts'
 import type { Copy, Seat } from './seat.ts'
 
@@ -115,11 +114,11 @@ export class Copies {
     this.round()
   }
 
-  codeOf(config: CommandConfig, generation: number, all: Config): CommandCode {
-    const { name } = config
+  codeOf(source: CodeSource): CommandCode {
+    const { name } = source.config
     const onRestart = (): void => void this.restarts.set(name, (this.restarts.get(name) ?? 0) + 1)
     const deps = { ...this.#deps, onChange: () => this.round(), onRestart }
-    return new CommandCode(deps, this.#init, { config, generation, all })
+    return new CommandCode(deps, this.#init, source)
   }
 
   /** Whether the old and the new copies of the command must not run together. */
@@ -254,7 +253,8 @@ export class Copies {
     for (const [name, command] of config.commands ?? []) {
       const known = codes.get(name)?.config
       const isChanged = this.#init.isDev && !isDeepStrictEqual(known, command)
-      if (!known || isChanged) codes.set(name, this.codeOf(command, generation, config))
+      const source = { config: command, generation, all: config, isNew: config.isNew === true }
+      if (!known || isChanged) codes.set(name, this.codeOf(source))
     }
   }
 

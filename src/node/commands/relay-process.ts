@@ -87,6 +87,7 @@ export class RelayProcess {
       started: later((params) => of(params.id)?.started(params)),
       delayed: later((params) => of(params.id)?.delayed(params)),
       'copy-ready': later((params) => of(params.id)?.ready(params)),
+      open: later((params) => of(params.id)?.open(params)),
       failed: later((params) => of(params.id)?.failed(params)),
       gone: later(({ id }) => this.#onGone(id)),
       usage: ({ usages }) => {

@@ -29,6 +29,8 @@ export interface Copy {
   port: number
   /** Why it is not ready yet. */
   delay?: string | undefined
+  /** See `CopyInfo`. */
+  isOpen?: boolean
   /** Since when it is no longer wanted, and since when it gets no requests. */
   unwantedMs?: number | undefined
   closedMs?: number | undefined
@@ -77,17 +79,19 @@ export class Seat {
       ageMs: Math.round(this.#deps.clock.nowMs() - beganMs),
       ...this.#deps.runner.usageOf(id),
       ...(state === 'starting' && delay !== undefined && { delay }),
+      ...(copy.isOpen && { isOpen: true }),
       ...failed,
     }
   }
 
-  start(terms: Omit<CopyStart, 'id' | 'startTimeoutMs'>): void {
+  start(terms: Omit<CopyStart, 'id' | 'startTimeoutMs' | 'wasOpen'>): void {
     const id = randomBytes(16).toString('hex')
     const beganMs = this.#deps.clock.nowMs()
     const copy: Copy = { id, beganMs, state: 'starting', pid: 0, host: '', port: 0 }
     this.copy = copy
     const startTimeoutMs = terms.config.startTimeoutMs * this.#patience
-    this.#deps.runner.start({ ...terms, id, startTimeoutMs }, this.#eventsOf(copy))
+    const wasOpen = this.failure !== undefined && this.failure.how === terms.openFailure
+    this.#deps.runner.start({ ...terms, id, startTimeoutMs, wasOpen }, this.#eventsOf(copy))
   }
 
   stop(): void {
@@ -101,6 +105,7 @@ export class Seat {
     return {
       started: ({ pid, port }) => void Object.assign(copy, { pid, port, delay: undefined }),
       delayed: ({ why }) => void Object.assign(copy, { delay: why }),
+      open: ({ isOpen }) => void Object.assign(copy, { isOpen }),
       ready: ({ host }) => {
         if (copy.state !== 'starting') return
         Object.assign(copy, { state: 'ready', host, delay: undefined })

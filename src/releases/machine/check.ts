@@ -17,6 +17,7 @@ import { type Config, configSchema } from '../../config/schema.ts'
 import { sqliteFile, storeAtStart } from '../../config/store.ts'
 import { Problems } from '../../config/text/problems.ts'
 import type { ServingMember } from '../../member/release-follower.ts'
+import { openCommands } from '../../node/commands/guards.ts'
 import { missingPrograms } from '../../node/commands/missing-programs.ts'
 import type { Choice, Ledger } from '../shared/ledger.ts'
 import { refuse } from '../shared/manifest.ts'
@@ -96,6 +97,11 @@ async function examine(check: Check): Promise<Checked> {
   if (role === 'front') warnings.push(...(await checkFront(config, before)))
   else {
     if (needsDeploy) await checkPrograms(config, id)
+    // The running copies stay, and the release may add a guard.
+    else if (!check.isRollback) {
+      const open = openCommands(config, serving?.view.self.copies ?? [])
+      if (open.length > 0) refuse(open.join('\n'))
+    }
     if (needsDeploy || addsModules) warnings.push(...(await checkModules(config, check)))
     const why = serving ? undefined : await storeProblemOf(config, check.log)
     if (why !== undefined) refuse(`${machine.store ? machine.file : config.file}: store: ${why}`)
@@ -209,11 +215,12 @@ async function storeProblemOf({ store: url }: Config, log: Logger): Promise<stri
 async function checkModules(config: Config, { folder, release }: Check): Promise<string[]> {
   const { addOnProblem } = await folder.summaryOf(release)
   if (addOnProblem) refuse(addOnProblem)
-  const { file, host, classes, tasks, project } = config
+  const { file, host, classes, tasks, project, keys, store, secretVariables, codeStart } = config
   // The command has run the build.
   const input = { file, host, classes, tasks, project: project && { ...project, build: undefined } }
+  const secrets = { keys, store, secretVariables, codeStart }
   const entry = entryUrl('cli/check/modules-process.ts')
-  const child = startProcess(entry, [], serialize(input), config.codeStart ?? {})
+  const child = startProcess(entry, [], serialize({ ...input, ...secrets }), codeStart ?? {})
   return [...(project?.warnings ?? []), ...(await resultOf<string[]>(child))]
 }
 

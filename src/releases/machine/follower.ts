@@ -52,6 +52,8 @@ export class Follower {
   /** Loads and applies the configuration. Undefined: the member has not started. */
   #refresh: (() => Promise<void>) | undefined
   #checked: Omit<Stage, 'before' | 'terms'> | undefined
+  /** The release that was checked last, unless that was for a rollback. */
+  #pushed: string | undefined
   #stage: Stage | undefined
   /** Changes of what the member runs, one at a time. */
   #changes: Promise<unknown> = Promise.resolve()
@@ -121,7 +123,13 @@ export class Follower {
     const loaded = await loader.toRun(local, stage?.release ?? local.accepted, stage?.map)
     if (loaded.release === undefined) return loaded
     await this.#listAssets(loaded)
-    const config = await withRunningCode(loaded, folder, this.sources.serving?.code?.())
+    // A first push has no stage: the member starts with the release.
+    const isNew = loaded.release === this.#pushed && (stage !== undefined || !this.#refresh)
+    const config = await withRunningCode(
+      { ...loaded, ...(isNew && { isNew }) },
+      folder,
+      this.sources.serving?.code?.(),
+    )
     return stage ? staged(config, stage.before) : config
   }
 
@@ -170,6 +178,7 @@ export class Follower {
         release,
         isRollback,
       })
+      this.#pushed = isRollback ? undefined : release
       this.#checked = { token, release, map, isBehind }
       return findings
     })

@@ -137,7 +137,7 @@ export class CopyRun {
     const { lifecycle } = this.#accepted.commands!.get(COMMAND)!
     const release = releaseOf(
       `r${this.#generation + 1}${random.next() < 0.2 ? '!' : ''}`,
-      random.next() < 0.3 ? this.#choose(LIFECYCLES) : lifecycle,
+      random.next() < 0.3 ? this.#choose(LIFECYCLES) : lifecycle!,
       this.#choose([1, 1, 2]),
     )
     const isAccepted = await this.#deploy(this.#nodes, release, this.#choose([1, 2, 4, 4, 4, 4]))

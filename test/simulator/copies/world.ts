@@ -52,5 +52,12 @@ export interface CopyWorld<Node extends NodeModel = NodeModel> {
 export function releaseOf(name: string, lifecycle: string, copies: number): Config {
   const command = { name: COMMAND, command: name, cwd: '/', lifecycle, copies, startTimeoutMs: 1 }
   const commands = new Map([[COMMAND, command]])
-  return { codeRelease: name, commands, keys: [], jobs: { output: '/jobs' } } as unknown as Config
+  return {
+    codeRelease: name,
+    commands,
+    routes: [],
+    listeners: [],
+    keys: [],
+    jobs: { output: '/jobs' },
+  } as unknown as Config
 }

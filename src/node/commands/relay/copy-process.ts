@@ -8,10 +8,12 @@ import { spawnKilledFirst } from '../../../base/oom-killer.ts'
 import { signalGroup } from '../../../base/signals.ts'
 import type { Outbox } from '../../../host/authors/printed.ts'
 import { CopyOutput } from './copy-output.ts'
+import type { Firewall } from './firewall.ts'
 import { forgetGroup, guardGroup, recordedGroup, recordGroup, untilGone } from './group-watch.ts'
 import { argvOf, programProblem } from './program.ts'
 import { freePort, isRefusing, readiness, whyNotListening } from './readiness.ts'
 import type { CopyEvents, CopyStart } from './relay-ipc.ts'
+import { listensBeyondLoopback } from './wide-ports.ts'
 
 const READY_POLL_MS = { connection: 25, path: 100 }
 /** From this time on, the node says why a copy is not ready. */
@@ -28,6 +30,7 @@ const KILLED_CODE = 137
 interface CopyProcessDeps {
   readonly events: CopyEvents
   readonly outbox: Outbox
+  readonly firewall: Firewall
   /** Whether another copy has been given the port. */
   readonly isTaken: (port: number) => boolean
 }
@@ -42,6 +45,10 @@ export class CopyProcess {
   readonly #start: CopyStart
   readonly #output: CopyOutput
   readonly #over = new AbortController()
+  /** It listens on more than loopback. */
+  #isWide = false
+  /** And no firewall of Aries closes its port. */
+  #isOpen = false
 
   constructor(deps: CopyProcessDeps, start: CopyStart) {
     this.#deps = deps
@@ -49,7 +56,10 @@ export class CopyProcess {
     this.#output = new CopyOutput(deps.outbox, start)
     void this.#run()
       .catch((error: Error) => this.#fail(`could not be started: ${error.message}`))
-      .then(() => deps.events.gone({ id: start.id }))
+      .then(() => {
+        deps.firewall.release(this.port)
+        deps.events.gone({ id: start.id })
+      })
   }
 
   stop(): void {
@@ -117,6 +127,8 @@ export class CopyProcess {
       const port = await freePort()
       if (!this.#deps.isTaken(port)) this.port = port
     }
+    await this.#deps.firewall.close(this.port)
+    if (this.#start.wasOpen) this.#judgePort(true)
     if (this.#over.signal.aborted) return undefined
     const withPort = (text: string): string => text.replaceAll(PORT, String(this.port))
     const env = { ...this.#start.env, PORT: String(this.port) } as NodeJS.ProcessEnv
@@ -138,7 +150,14 @@ export class CopyProcess {
     const address = { host, port: this.port }
     this.address = address
     this.#deps.events.ready({ id: this.#start.id, host })
+    // A program may open its addresses one after another.
+    await sleep(REFUSALS.intervalMs, undefined, { signal })
+    this.#isWide ||= await listensBeyondLoopback(this.port)
+    signal.throwIfAborted()
+    // Another process may get the same port at another address.
+    if (!this.#isWide) this.#deps.firewall.release(this.port)
     for (let refusals = 0; refusals < REFUSALS.max;) {
+      this.#judgePort(this.#isWide)
       await sleep(REFUSALS.intervalMs, undefined, { signal })
       refusals = (await isRefusing(address)) ? refusals + 1 : 0
     }
@@ -153,6 +172,7 @@ export class CopyProcess {
     for (let toldMs = beganMs; ;) {
       const leftMs = beganMs + startTimeoutMs - performance.now()
       const { host, problem } = await readiness(config, this.port, Math.ceil(leftMs))
+      if (host ?? problem) this.#judgePort(this.#isWide || (await listensBeyondLoopback(this.port)))
       if (host !== undefined) return host
       const why = (): string => problem ?? whyNotListening(this.pid, this.port)
       const nowMs = performance.now()
@@ -164,6 +184,16 @@ export class CopyProcess {
       }
       await sleep(READY_POLL_MS[problem ? 'path' : 'connection'], undefined, { signal })
     }
+  }
+
+  /** A copy that already serves goes on, and its node warns. */
+  #judgePort(isWide: boolean): void {
+    const { id, openFailure } = this.#start
+    const isOpen = isWide && !this.#deps.firewall.isClosed(this.port)
+    this.#isWide = isWide
+    if (isOpen && openFailure !== undefined && !this.address) this.#fail(openFailure)
+    else if (isOpen !== this.#isOpen) this.#deps.events.open({ id, isOpen })
+    this.#isOpen = isOpen
   }
 
   #fail(how: string, wasKilled = false): void {

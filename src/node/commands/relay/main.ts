@@ -10,6 +10,7 @@ import { Port } from '../../../base/port.ts'
 import { Outbox } from '../../../host/authors/printed.ts'
 import { GroupMeter } from '../../jobs/keeper/process-group.ts'
 import { CopyProcess } from './copy-process.ts'
+import { Firewall } from './firewall.ts'
 import type { CopyEvents, CopyStart, RelaySetup, ServedToRelay } from './relay-ipc.ts'
 import { serveRelay } from './relay-server.ts'
 
@@ -21,11 +22,13 @@ const copies = new Map<string, CopyProcess>()
 const tokens = new Tokens()
 const outbox = new Outbox((lines) => node.tell('printed', { lines }))
 const meter = new GroupMeter()
+const firewall = new Firewall()
 
 const events: CopyEvents = {
   started: (params) => node.tell('started', params),
   delayed: (params) => node.tell('delayed', params),
   ready: (params) => node.tell('copy-ready', params),
+  open: (params) => node.tell('open', params),
   failed: (params) => node.tell('failed', params),
   gone: (params) => {
     copies.delete(params.id)
@@ -63,7 +66,7 @@ const methods = {
   start: ({ copy }: { copy: CopyStart }) => {
     const isTaken = (port: number): boolean =>
       [...copies.values()].some((each) => each.port === port)
-    copies.set(copy.id, new CopyProcess({ events, outbox, isTaken }, copy))
+    copies.set(copy.id, new CopyProcess({ events, outbox, firewall, isTaken }, copy))
   },
   stop: ({ id }: { id: string }) => copies.get(id)?.stop(),
   tokens: (params: { tokens: MemberCredentials }) => void tokens.set(params.tokens),

@@ -5,12 +5,11 @@ import { type AddressInfo, connect, createServer, type Socket } from 'node:net'
 import { type Address, formatAddress } from '../../../base/address.ts'
 import type { CommandConfig } from '../../../config/schema/command.ts'
 import { runningIn } from '../../jobs/keeper/process-group.ts'
+import { LISTEN } from './wide-ports.ts'
 
 /** For some programs, `localhost` is the second address. */
 const LOOPBACK = ['127.0.0.1', '::1']
 const CONNECT_TIMEOUT_MS = 1_000
-/** The state of a listening socket in /proc/net/tcp. */
-const LISTEN = '0A'
 const USER_AGENT = { 'user-agent': 'aries-ready' }
 
 type Check = Pick<CommandConfig, 'readyPath' | 'protocol'>

@@ -23,6 +23,10 @@ export interface CopyStart {
   readonly isPushed: boolean
   /** With `stop-first`: the file that names its group, and that may still name the group of its predecessor. */
   readonly groupFile: string | undefined
+  /** Set if the copy fails when other machines can reach its port. Completes "the copy". */
+  readonly openFailure?: string | undefined
+  /** The last copy has failed in that way. This one starts only if its port is closed. */
+  readonly wasOpen?: boolean
 }
 
 export interface CopyEnd {
@@ -39,6 +43,8 @@ export interface CopyEvents {
   /** Why the copy is not ready yet. */
   delayed(params: { readonly id: string; readonly why: string }): void
   ready(params: { readonly id: string; readonly host: string }): void
+  /** Whether other machines can reach its port has changed. */
+  open(params: { readonly id: string; readonly isOpen: boolean }): void
   /** The copy has ended or failed by itself. The relay stops what is left of its group. */
   failed(params: { readonly id: string; readonly end: CopyEnd }): void
   /** No process of its group is left. */
