@@ -5,6 +5,7 @@ import { resolve } from 'node:path'
 import { follow, ENVIRONMENT_FILE as NAME, valuesIn } from '../base/environment-file.ts'
 import { reasonOf } from '../base/files.ts'
 import { cleanValue, decodeText, EncodingError } from '../base/text.ts'
+import { DEV } from './running.ts'
 import type { CodeStart } from './schema/push.ts'
 import type { Environment } from './text/interpolate.ts'
 
@@ -92,13 +93,16 @@ function exportedNow(): { values: Record<string, string>; origins: Origins } | u
   return { values: Object.fromEntries(entries), origins }
 }
 
-/** The variables of a new process that runs the code of users: as a new start of the service would set them. */
-export function environmentForCode({ cwd, nodeEnv }: CodeStart = {}): NodeJS.ProcessEnv {
+/** The variables of a new process that runs the code of users: as a new start of the service would set them. See `withoutSecrets`. */
+export function environmentForCode({
+  cwd,
+  nodeEnv = 'production',
+}: CodeStart = {}): NodeJS.ProcessEnv {
   const { [ORIGINS]: _, ...env } = process.env
   const now = exportedNow()
   for (const name of now?.origins.exported ?? []) if (name !== NAME) delete env[name]
   Object.assign(env, now?.values)
-  if (nodeEnv !== undefined) env['NODE_ENV'] ||= nodeEnv
+  if (env[DEV] !== '1') env['NODE_ENV'] ||= nodeEnv
   if (cwd === undefined) return env
   for (const name of PATHS) if (env[name]) env[name] = resolve(env[name])
   return { ...env, PWD: cwd }

@@ -3,9 +3,11 @@ import { closeSync } from 'node:fs'
 import { Worker } from 'node:worker_threads'
 import { entryUrl } from '../../base/child-process.ts'
 import { openTemporary } from '../../base/files.ts'
+import { environmentForCode } from '../../config/environment.ts'
 import type { Project } from '../../config/project.ts'
 import { type Bundle, loadPlatform } from '../../config/project-platform.ts'
 import type { Config } from '../../config/schema.ts'
+import { type Secrets, withoutSecrets } from '../../config/secret-variables.ts'
 import type { Problems } from '../../config/text/problems.ts'
 import { storeBundle } from '../../host/authors/code-image.ts'
 
@@ -29,10 +31,12 @@ export interface LoadResult {
 
 /** Loads each module as a node would. Adds the reason to `problems` if the project cannot be bundled. */
 export async function loadModules(
-  { classes, tasks, project, host }: Pick<Config, 'classes' | 'tasks' | 'project' | 'host'>,
+  config: Pick<Config, 'classes' | 'tasks' | 'project' | 'host'> & Secrets,
   problems: Problems,
   loadMsMax = LOAD_MS_MAX,
 ): Promise<LoadResult[]> {
+  const { classes, tasks, project, host, codeStart } = config
+  const env = withoutSecrets(environmentForCode({ nodeEnv: codeStart?.nodeEnv }), config)
   const image = openTemporary()
   try {
     const bundle = project && (await bundleInto(image, project, problems))
@@ -47,7 +51,7 @@ export async function loadModules(
     ].filter(({ file }) => bundle || file !== project?.file)
     const loaded: LoadResult[] = []
     while (loaded.length < modules.length) {
-      loaded.push(...(await load(modules.slice(loaded.length), image, loadMsMax)))
+      loaded.push(...(await load(modules.slice(loaded.length), image, env, loadMsMax)))
     }
     return [...loaded, ...(bundle?.warnings ?? []).map((warning) => ({ warning }))]
   } finally {
@@ -72,12 +76,13 @@ async function bundleInto(
 function load(
   modules: readonly ModuleToLoad[],
   image: number,
+  env: NodeJS.ProcessEnv,
   loadMsMax: number,
 ): Promise<LoadResult[]> {
   const loaded: LoadResult[] = []
   let why = 'it ends the process that loads it'
   // Output of the modules must not mix with that of the command.
-  const options = { workerData: modules, argv: [image], stdout: true, stderr: true }
+  const options = { workerData: modules, argv: [image], env, stdout: true, stderr: true }
   const thread = new Worker(entryUrl('cli/check/module-thread.ts'), options)
   const timer = setTimeout(() => {
     why = `it takes longer than ${loadMsMax} ms`

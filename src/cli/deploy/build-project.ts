@@ -56,7 +56,8 @@ export async function runBuildCommand(
   signal?: AbortSignal,
 ): Promise<string | undefined> {
   remark(`building: ${command}`)
-  const env = { ...process.env, PATH: pathFrom(folder) }
+  // A bundler may write all variables into its output.
+  const env = { ...process.env, ARIES_CLUSTER_KEY: undefined, PATH: pathFrom(folder) }
   const child = spawn(command, {
     cwd: folder,
     env,

@@ -79,7 +79,7 @@ export class Jobs {
     this.#table = new JobTable({ store }, { node, incarnation, queueMax: limits.queueMax })
     this.#own = new OwnJobs(
       { table: this.#table, log, world },
-      { node, limits },
+      { node, limits, nodeEnv: init.config.codeStart?.nodeEnv },
       { jobEnded: () => this.#onJobEnded(), jobStarted: init.jobStarted },
     )
     this.ofPushes = new PushJobs({ table: this.#table, own: this.#own, clock: world.clock }, init)

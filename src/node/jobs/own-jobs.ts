@@ -27,7 +27,7 @@ const RECORD_MS = 2_000
 const RUNS_MAX = 5
 
 /** The environment variables of the node that a job gets. */
-const ENVIRONMENT = ['PATH', 'HOME', 'USER', 'LANG', 'LC_ALL', 'TZ', 'TMPDIR']
+const ENVIRONMENT = ['PATH', 'HOME', 'USER', 'LANG', 'LC_ALL', 'TZ', 'TMPDIR', 'NODE_ENV']
 
 interface OwnJob {
   readonly info: JobInfo
@@ -57,6 +57,7 @@ interface OwnJobsDeps {
 interface OwnJobsInit {
   readonly node: string
   readonly limits: Config['jobs']
+  readonly nodeEnv?: string | undefined
 }
 
 interface OwnJobsEvents {
@@ -397,7 +398,7 @@ export class OwnJobs {
 
   #environment(id: string): Record<string, string> {
     const env: Record<string, string> = { ARIES_JOB: id, ARIES_NODE: this.#init.node }
-    const available = environmentForCode()
+    const available = environmentForCode({ nodeEnv: this.#init.nodeEnv })
     for (const name of [...ENVIRONMENT, ...this.#init.limits.environment]) {
       const value = available[name]
       if (value !== undefined) env[name] = value

@@ -2,8 +2,10 @@ import type { MemberCredentials, Tokens } from '../../base/keys.ts'
 import type { Logger } from '../../base/log.ts'
 import { heapMbByDefault, memoryBytesMax } from '../../base/resources.ts'
 import { VERSION } from '../../base/version.ts'
+import { environmentForCode } from '../../config/environment.ts'
 import type { Project } from '../../config/project.ts'
 import type { Config, NodeEntry } from '../../config/schema.ts'
+import { withoutSecrets } from '../../config/secret-variables.ts'
 import { bindOf, portsOf } from '../../config/text/places.ts'
 import type { MemberMeta } from '../../gossip/types.ts'
 import { announcedPorts } from '../../wire/keys/host-ports.ts'
@@ -82,9 +84,13 @@ export class Children {
       logLevel: log.level,
       version: VERSION,
     }
-    const environment = (): NodeJS.ProcessEnv => {
+    const environment: StartDeps['environment'] = (env, codeStart = {}) => {
       const locale = started.locale ?? (config().project ? 'cloudflare' : 'system')
-      return locale === 'cloudflare' ? PROJECT_LOCALE : {}
+      const secretVariables = [started, config()].flatMap((each) => each.secretVariables ?? [])
+      return {
+        ...withoutSecrets(env, { ...config(), secretVariables, codeStart }),
+        ...(locale === 'cloudflare' && PROJECT_LOCALE),
+      }
     }
     const { releases } = deps.images
     releases.pin(FIRST_GENERATION, started)
@@ -128,6 +134,7 @@ export class Children {
           host,
           incarnation: incarnation(),
           store: this.#store,
+          storePassword: environmentForCode()['PGPASSWORD'],
           storeConnections: storeConnectionsOf(max),
           classes: [...releases.classesOf(generation, config())],
           limits: config().host,

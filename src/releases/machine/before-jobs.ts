@@ -29,12 +29,12 @@ export async function beforeProblemOf(config: Config): Promise<string | undefine
   return problem && `push.before: ${problem}`
 }
 
-/** The variables of tasks that `push.before` does not get, and may have counted on. */
+/** The variables of the node that `push.before` does not get, and may have counted on. */
 export function withheldVariablesOf(config: Config): string[] {
   if (config.push.before === undefined) return []
-  const ofTasks = environmentForCode()
+  const ofNode = environmentForCode()
   return [...new Set([...NAMED_SECRETS, ...(config.secretVariables ?? [])])].filter(
-    (name) => name !== 'ARIES_CLUSTER_KEY' && name in ofTasks,
+    (name) => name !== 'ARIES_CLUSTER_KEY' && name in ofNode,
   )
 }
 

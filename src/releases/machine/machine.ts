@@ -198,7 +198,7 @@ export async function loadRelease(
     ...(hasLostDirectory && { hasLostDirectory }),
     release,
     codeRelease: release,
-    codeStart: { cwd: root, nodeEnv },
+    codeStart: { cwd: root, nodeEnv, ...(!summary.worksInRelease && { keepsStoreLogin: true }) },
     pushedFiles: {
       root,
       links: linkedFolders.map((path) => join(root, path)),
