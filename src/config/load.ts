@@ -14,6 +14,7 @@ import { validate } from './issues.ts'
 import { memberFiles, resolveKeys } from './keys.ts'
 import { checkDoubles, type Listen, listenerListens } from './listens.ts'
 import { checkMap, presetOf } from './map.ts'
+import { checkNodeHoles } from './node-holes.ts'
 import { foreignPathHint } from './paths.ts'
 import { PROJECT_SETTING } from './project.ts'
 import { removeRetiredSettings } from './retired.ts'
@@ -293,6 +294,7 @@ function checkListeners(
     if (written === undefined) continue
     const listener = backends.addTo(written, path)
     listeners.push(listener)
+    checkNodeHoles(document, listener, path)
     const scheme = 'http' in listener ? 'http' : 'tcp'
     const text = 'http' in listener ? listener.http : listener.tcp
     const isUnix = unixPath(text) !== undefined

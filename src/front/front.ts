@@ -50,7 +50,6 @@ import {
   probe,
   protocolOf,
 } from './listeners/listen.ts'
-import { nodeWarnings } from './listeners/node-holes.ts'
 import type { FrontStats, TrafficSum } from './metrics/metrics.ts'
 import { INTERVAL_MS, TrafficHistory } from './metrics/traffic-history.ts'
 import { FrontGates } from './overload/front-gates.ts'
@@ -495,8 +494,7 @@ export class Front {
 
   #warn(): void {
     this.files.watch(this.#config)
-    const warnings = [...nodeWarnings(this.#config), ...(this.#config.userFileWarnings ?? [])]
-    for (const words of warnings) this.#deps.log.warn(words)
+    for (const words of this.#config.userFileWarnings ?? []) this.#deps.log.warn(words)
   }
 
   /** The code is loaded when the configuration has a command. */

@@ -103,7 +103,7 @@ t.test('tells users of an old Node what works where Aries is', async (t) => {
   t.match(hintIn('clone'), `\`npm ci\` in ${join(folder, 'clone')},`)
 })
 
-t.test('check and a front warn of a Node with holes in TLS and HTTP/2', async (t) => {
+t.test('check and a front refuse TLS and HTTP/2 on a Node with holes in them', async (t) => {
   const [http, gossip, admin] = await freePorts(3)
   const withListener = (more: string): string =>
     `listeners: [{ http: 127.0.0.1:${http}, ${more} }]\nroutes: [{ path: /, respond: { status: 204 } }]`
@@ -123,14 +123,16 @@ t.test('check and a front warn of a Node with holes in TLS and HTTP/2', async (t
     ['h2c', '26.1.0', true],
     ['plain', '26.9.0', false],
   ] as const
-  for (const [name, version, warns] of cases) {
+  for (const [name, version, isRefused] of cases) {
     const { code, stderr } = await aries(['check'], { env: envOf(name, version) })
     t.strictSame(
       [code, stderr.includes('published vulnerabilities')],
-      [0, warns],
+      [isRefused ? 78 : 0, isRefused],
       `${name} ${version}`,
     )
   }
-  const front = await startMember(t, ['front'], envOf('tls', '26.9.0'))
-  t.match(front.stderr(), /"level":"warn".*Node 26\.9\.0 has published vulnerabilities/)
+  t.match(await aries(['front'], { env: envOf('tls', '26.9.0') }), {
+    code: 78,
+    stderr: /tls\.yaml:1:\d+: listeners\[0\]: Node 26\.9\.0 has .*; install Node 26\.13\.1/,
+  })
 })
