@@ -1,8 +1,10 @@
 import { crc32 } from 'node:zlib'
 import type { ClientBase } from 'pg'
 import { AriesError } from '../../../base/errors.ts'
+import type { Logger } from '../../../base/log.ts'
 import { checkSchema, LAST_EPOCH } from '../../common.ts'
 import { ALARM_SECTION } from '../../sections.ts'
+import { revokeFromPublicRoles } from './public-roles.ts'
 import type { Row } from './session.ts'
 import { BEGIN } from './settings.ts'
 
@@ -63,7 +65,7 @@ const HAS_LAST_EPOCH = `SELECT FROM aries_meta WHERE name = '${LAST_EPOCH}'`
 const ADD_LAST_EPOCH = `INSERT INTO aries_meta VALUES ('${LAST_EPOCH}', '0') ON CONFLICT DO NOTHING`
 
 /** Brings the schema up to date, also when several processes do. Resolves with the `id` of the store. */
-export async function migrate(client: ClientBase): Promise<number> {
+export async function migrate(client: ClientBase, log: Logger): Promise<number> {
   await checkServer(client)
   await client.query(BEGIN)
   await client.query({ text: 'SELECT pg_advisory_xact_lock($1)', values: [MIGRATION_LOCK] })
@@ -80,7 +82,14 @@ export async function migrate(client: ClientBase): Promise<number> {
   const { rowCount } = await client.query(HAS_LAST_EPOCH)
   if (rowCount === 0) await client.query(ADD_LAST_EPOCH)
   const id = await identify(client)
+  const { roles, rest } = await revokeFromPublicRoles(client)
   await client.query('COMMIT')
+  if (roles.length > 0) log.info({ roles }, 'public roles have lost their rights to the store')
+  if (rest !== undefined) {
+    log.warn(
+      `a public role of the database has rights to all state, and this user cannot take them away; as the owner of the tables, run: ${rest}`,
+    )
+  }
   return id
 }
 

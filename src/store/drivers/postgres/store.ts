@@ -345,7 +345,7 @@ export class PostgresStore implements Store {
   /** Reads the id of the store at each connection, because the host name may lead elsewhere. */
   async #check(client: pg.ClientBase): Promise<void> {
     const before = this.id
-    const id = before === 0 ? await migrate(client) : await identify(client)
+    const id = before === 0 ? await migrate(client, this.#log) : await identify(client)
     if (id === this.id) return
     const isMoved = this.id !== 0
     this.id = id
