@@ -3,11 +3,14 @@
 import { randomUUID } from 'node:crypto'
 import {
   accessSync,
+  chmodSync,
+  closeSync,
   constants,
   existsSync,
   mkdirSync,
   openSync,
   statfsSync,
+  statSync,
   unlinkSync,
   writeSync,
 } from 'node:fs'
@@ -22,6 +25,29 @@ export function ensureFolder(folder: string, code: ErrorCode = 'ARIES_E_CONFIG')
     mkdirSync(folder, { recursive: true })
   } catch (error) {
     throw new AriesError(code, `${folder} cannot be a folder: ${reasonOf(error)}`)
+  }
+}
+
+/** Creates an empty file that only this user can read, unless the file exists. */
+export function createPrivateFile(path: string): void {
+  try {
+    // Closing a descriptor of an existing file would release the locks that this process has on it.
+    closeSync(openSync(path, 'wx', 0o600))
+  } catch {
+    // Whoever opens the file next reports the reason.
+  }
+}
+
+/**
+ * Closes a file that is open to all users. Its group keeps the rights that somebody must have chosen: those to a file
+ * that it may write, or that is closed to the others already.
+ */
+export function closeToOthers(path: string): void {
+  try {
+    const { mode } = statSync(path)
+    if ((mode & 0o007) !== 0) chmodSync(path, mode & ((mode & 0o020) === 0 ? 0o700 : 0o770))
+  } catch {
+    // The file is missing, or only its owner can change the mode.
   }
 }
 

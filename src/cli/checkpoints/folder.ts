@@ -74,7 +74,8 @@ async function saveAll(
   }
   for (let page = first; ; page = await pageAfter(client, page.next)) {
     for (const name of new Set(page.workers.map((worker) => worker.class))) {
-      await mkdir(join(folder, name), { recursive: true })
+      // The names of the files are the keys of workers, which may be secrets.
+      await mkdir(join(folder, name), { recursive: true, mode: 0o700 })
     }
     await eachOf(page.workers, save)
     if (errors.length > 0) throw errors[0]

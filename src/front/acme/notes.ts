@@ -1,9 +1,5 @@
-import { closeSync, openSync } from 'node:fs'
-import { dirname } from 'node:path'
-import { ensureFolder } from '../../base/files.ts'
 import type { Logger } from '../../base/log.ts'
 import { realWorld, sample } from '../../base/world.ts'
-import { sqliteFile } from '../../config/store.ts'
 import type { Membership } from '../../gossip/types.ts'
 import type { Store } from '../../store/store.ts'
 import {
@@ -108,12 +104,6 @@ export class FrontNotes {
 
   async #open(): Promise<Store> {
     const { openStore } = await import('../../store/drivers/open.ts')
-    const file = sqliteFile(this.#url)
-    if (file !== undefined) {
-      ensureFolder(dirname(file), 'ARIES_E_STORE')
-      // Created with this mode, because it will contain private keys. An existing file keeps its mode.
-      closeSync(openSync(file, 'a', 0o600))
-    }
     return openStore({ log: this.#deps.log }, this.#url)
   }
 }

@@ -1,5 +1,4 @@
-import { chmodSync, mkdirSync, writeFileSync } from 'node:fs'
-import { join } from 'node:path'
+import { writeFileSync } from 'node:fs'
 import t from 'tap'
 import { aries } from '../../helpers/aries.ts'
 import { CONFIG, configFolder, MAP } from '../../helpers/config-folder.ts'
@@ -162,21 +161,6 @@ t.test('check names missing files and folders that a front would serve', async (
 
 /** That one depends on the Node that runs the tests. */
 const withoutNodeWarning = (text: string): string => text.replace(/^warning: Node \d.*\n/m, '')
-
-t.test('check warns when every user can read the private keys in the store', async (t) => {
-  const tls = 'tls: { acme: { domains: [shop.example] } }'
-  const folder = t.testdir()
-  const { config } = configFolder(folder, { config: CONFIG.replace(/(http: \S+) /, `$1, ${tls} `) })
-  const store = join(folder, 'data/aries.db')
-  mkdirSync(join(folder, 'data'), { recursive: true })
-  const warningsAt = async (mode: number): Promise<string> => {
-    writeFileSync(store, '')
-    chmodSync(store, mode)
-    return withoutNodeWarning((await aries(['check', '--config', config])).stderr)
-  }
-  t.equal(await warningsAt(0o640), '')
-  t.match(await warningsAt(0o644), /aries\.db contains private keys, .* run `chmod 600 /)
-})
 
 t.test('check warns when fronts cannot share their certificates', async (t) => {
   const warningsFor = async (host: string): Promise<string> => {

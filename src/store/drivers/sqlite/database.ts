@@ -1,11 +1,11 @@
 /** The file of the store: opens it, runs transactions on it, and explains its errors. */
-import { existsSync, type Stats, statSync } from 'node:fs'
+import { existsSync, realpathSync, type Stats, statSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
 import { pathToFileURL } from 'node:url'
 import { crc32 } from 'node:zlib'
 import { AriesError, toAriesError } from '../../../base/errors.ts'
-import { ensureFolder } from '../../../base/files.ts'
+import { closeToOthers, createPrivateFile, ensureFolder } from '../../../base/files.ts'
 import { StoreRefusal } from '../../common.ts'
 import { migrate } from './migrate.ts'
 
@@ -21,8 +21,10 @@ export type OpenMode = 'ro' | 'rw' | 'rwc'
  * be mistaken for the store.
  */
 export function openDatabase(path: string, mode: OpenMode): DatabaseSync {
-  if (mode === 'rwc') ensureFolder(dirname(path), 'ARIES_E_STORE')
-  else if (!existsSync(path)) {
+  if (mode === 'rwc') {
+    ensureFolder(dirname(path), 'ARIES_E_STORE')
+    createPrivateFile(path)
+  } else if (!existsSync(path)) {
     throw new AriesError('ARIES_E_STORE', 'the file was moved or removed while it was being opened')
   }
   const url = pathToFileURL(path)
@@ -30,6 +32,9 @@ export function openDatabase(path: string, mode: OpenMode): DatabaseSync {
   const db = new DatabaseSync(url, { timeout: 0 })
   if (mode === 'ro') return db
   try {
+    // SQLite gives new files beside the database the mode of the database.
+    const real = realpathSync(path)
+    for (const ending of ['', '-wal', '-shm', '-lock']) closeToOthers(real + ending)
     enableWal(db)
     db.exec(
       `PRAGMA synchronous = FULL; PRAGMA secure_delete = ON; PRAGMA journal_size_limit = ${WAL_BYTES_KEPT}`,

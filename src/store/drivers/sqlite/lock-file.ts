@@ -2,6 +2,7 @@
 import { realpathSync } from 'node:fs'
 import type { DatabaseSync } from 'node:sqlite'
 import { pathToFileURL } from 'node:url'
+import { closeToOthers } from '../../../base/files.ts'
 import type { NodeLock } from '../../store.ts'
 import type { OpenMode } from './database.ts'
 
@@ -47,10 +48,13 @@ export class LockFile implements NodeLock {
   #lock(mode: OpenMode, statements: string): DatabaseSync | undefined {
     let db: DatabaseSync | undefined
     try {
-      const url = pathToFileURL(`${realpathSync(this.#store)}-lock`)
+      const file = `${realpathSync(this.#store)}-lock`
+      const url = pathToFileURL(file)
       url.searchParams.set('mode', mode)
       // Only nodes take the lock, and hosts open the store, too.
       db = new (process.getBuiltinModule('node:sqlite').DatabaseSync)(url)
+      // Any reader could take the lock, and keep nodes from starting.
+      closeToOthers(file)
       db.exec(statements)
       return db
     } catch {
