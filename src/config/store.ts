@@ -21,13 +21,24 @@ export function storeProblem(text: string): string | undefined {
   }
   if (isPostgres(text)) {
     try {
-      parsePostgresUrl(text)
+      // The variables of the computer that pushes are not those of the nodes.
+      parsePostgresUrl(text, {})
       return undefined
     } catch (error) {
       return (error as Error).message
     }
   }
   return 'must be `sqlite:<file>` or `postgres://user:password@host/db`'
+}
+
+/** Why the connections to a valid store would not be encrypted as they should. Asks its servers. */
+export async function storeTlsProblem(
+  store: string,
+  environment: Environment,
+): Promise<string | undefined> {
+  if (!isPostgres(store)) return undefined
+  const { plainTextProblem } = await import('../store/drivers/postgres/tls-offer.ts')
+  return plainTextProblem(store, environment).catch((error: Error) => error.message)
 }
 
 /** What Aries ignores in a valid store. */

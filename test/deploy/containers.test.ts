@@ -38,7 +38,7 @@ t.test('the configuration is valid, and Compose has a service for each member', 
   const folder = project(t)
   const env = { ARIES_CLUSTER_KEY: 'a key for this test only', PGPASSWORD: 'secret' }
   const { map, store } = await loadConfig(join(folder, 'compose/aries.yaml'), { env })
-  t.equal(store, 'postgres://aries:secret@db/aries')
+  t.equal(store, 'postgres://aries:secret@db/aries?sslmode=disable')
   const compose = readFileSync(join(folder, 'compose.yaml'), 'utf8')
   const { services } = parse(compose, { merge: true }) as { services: Record<string, Service> }
   const { db, entry, ...members } = services

@@ -52,9 +52,14 @@ export interface PostgresOptions {
   readonly standbyOf?: Postgres
   /** Where it listens, for the addresses of the network `from`. Default: loopback. */
   readonly at?: { readonly host: string; readonly from: string }
-  /** PEM of the server's certificate and of its key: it takes TLS too. */
-  readonly tls?: { readonly certificate: string; readonly key: string }
+  /** PEM of the server's certificate and of its key: it takes TLS too. With `at`, the default is `SERVER_TLS`. */
+  readonly tls?: { readonly certificate: string; readonly key: string } | false
 }
+
+const fixture = (name: string): string =>
+  readFileSync(new URL(`../store/fixtures/${name}`, import.meta.url), 'utf8')
+/** For `localhost`, by the authority in `ca.pem` beside it. */
+export const SERVER_TLS = { certificate: fixture('server.pem'), key: fixture('server.key') }
 
 /** How a server is ended: its connections are closed in order, or it crashes and has to recover. */
 export type Ending = 'fast' | 'immediate'
@@ -62,7 +67,7 @@ export type Ending = 'fast' | 'immediate'
 /** Starts an empty PostgreSQL; the caller stops it. It also ends, whatever happens, when this process does. */
 export async function startPostgres({
   at,
-  tls,
+  tls = at ? SERVER_TLS : false,
   standbyOf,
 }: PostgresOptions = {}): Promise<Postgres> {
   const programs = folderOfPrograms()

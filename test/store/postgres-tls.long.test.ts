@@ -39,7 +39,7 @@ async function connections(): Promise<{ all: number; encrypted: number }> {
 t.test('uses TLS as the URL says', async (t) => {
   const root = { sslrootcert: fixture('ca.pem') }
   const works: [string, string, Record<string, string>, boolean][] = [
-    ['no mode', '127.0.0.1', {}, false],
+    ['no mode', '127.0.0.1', {}, true],
     ['disable', '127.0.0.1', { sslmode: 'disable' }, false],
     ['require looks at no name', '127.0.0.1', { sslmode: 'require' }, true],
     ['verify-full', 'localhost', { sslmode: 'verify-full', ...root }, true],

@@ -52,7 +52,7 @@ t.test('supports each parameter of libpq, or refuses it with the reason', async 
     'service=prod': /service is not supported: Aries does not read service files/,
     'target_session_attrs=standby': /standby is not supported: Aries always needs the primary/,
     'passfile=/x': /use passwordFile/,
-    'channel_binding=require': /needs TLS/,
+    'channel_binding=require&sslmode=disable': /needs TLS/,
     'passwordFile=/x': /set only one of them/,
   }
   for (const [query, words] of Object.entries(reasons)) t.match(problem(`${URL_}?${query}`), words)
@@ -65,14 +65,13 @@ t.test('supports each parameter of libpq, or refuses it with the reason', async 
 
 t.test('each variable of libpq that Aries ignores gets a warning', async (t) => {
   const names =
-    'PGSSLNEGOTIATION PGHOSTADDR PGREQUIREAUTH PGCHANNELBINDING PGSERVICE PGSERVICEFILE PGAPPNAME PGSSLMODE PGREQUIRESSL PGSSLCOMPRESSION PGSSLCERT PGSSLKEY PGSSLCERTMODE PGSSLROOTCERT PGSSLCRL PGSSLCRLDIR PGSSLSNI PGREQUIREPEER PGSSLMINPROTOCOLVERSION PGSSLMAXPROTOCOLVERSION PGGSSENCMODE PGKRBSRVNAME PGGSSLIB PGGSSDELEGATION PGCONNECT_TIMEOUT PGCLIENTENCODING PGTARGETSESSIONATTRS PGLOADBALANCEHOSTS PGMINPROTOCOLVERSION PGMAXPROTOCOLVERSION'
+    'PGHOSTADDR PGREQUIREAUTH PGSERVICE PGSERVICEFILE PGAPPNAME PGSSLCOMPRESSION PGSSLCERTMODE PGSSLCRLDIR PGSSLSNI PGREQUIREPEER PGGSSENCMODE PGKRBSRVNAME PGGSSLIB PGGSSDELEGATION PGCONNECT_TIMEOUT PGCLIENTENCODING PGTARGETSESSIONATTRS PGLOADBALANCEHOSTS PGMINPROTOCOLVERSION PGMAXPROTOCOLVERSION'
   for (const name of names.split(' ')) {
     const warnings = storeWarnings(URL_, { [name]: 'hidden' }).join()
     t.match(warnings, `store ignores the variable ${name}`)
     t.notMatch(warnings, 'hidden')
   }
   t.same(storeWarnings(URL_, { PGSSLMODE: 'require', PGTARGETSESSIONATTRS: 'read-write' }), [
-    'store ignores the variable PGSSLMODE, so connections are not encrypted; set sslmode in the url',
     'store ignores the variable PGTARGETSESSIONATTRS; set target_session_attrs in the url',
   ])
   const harmless = { PGSSLMODE: 'disable', PGGSSENCMODE: 'disable', PGSSLKEY: '', PGPASSWORD: 'a' }
@@ -81,11 +80,36 @@ t.test('each variable of libpq that Aries ignores gets a warning', async (t) => 
   t.same(storeWarnings('sqlite:a.db', { PGSSLMODE: 'require' }), [])
 })
 
+t.test('the variables for TLS count as for psql, and the URL wins', async (t) => {
+  const file = (name: string): string => `${import.meta.dirname}/fixtures/${name}`
+  const tlsOf = (variables: Record<string, string>, url = URL_): string => {
+    const { ssl, isTlsOptional } = parsePostgresUrl(url, variables)
+    if (ssl === false || isTlsOptional) return ssl ? 'optional' : 'none'
+    return Object.keys(ssl).join()
+  }
+  const [unchecked, root] = ['rejectUnauthorized', { PGSSLROOTCERT: file('ca.pem') }]
+  for (const PGSSLMODE of ['', 'allow', 'prefer'])
+    t.equal(tlsOf({ PGSSLMODE, ...root }), 'optional')
+  t.equal(tlsOf({ PGSSLMODE: 'disable', PGCHANNELBINDING: 'require' }), 'none')
+  t.equal(tlsOf({ PGSSLMODE: 'require' }), unchecked)
+  t.equal(tlsOf({ PGREQUIRESSL: '1' }), unchecked)
+  t.equal(tlsOf({ PGCHANNELBINDING: 'require' }), unchecked)
+  t.equal(tlsOf({ PGSSLMODE: 'require', PGSSLROOTCERT: '/no/such.pem' }), unchecked)
+  t.equal(tlsOf({ PGSSLMODE: 'require', ...root }), 'checkServerIdentity,ca')
+  t.equal(tlsOf({ PGSSLMODE: 'verify-full', ...root }), 'ca')
+  t.equal(tlsOf({ PGSSLROOTCERT: 'system' }), '')
+  const own = { PGSSLCERT: file('server.pem'), PGSSLKEY: file('server.key') }
+  t.equal(tlsOf(own), `${unchecked},cert,key`)
+  t.equal(tlsOf({ PGSSLMODE: 'require', ...own, ...root }, `${URL_}?sslmode=disable`), 'none')
+  t.equal(tlsOf({ PGSSLMODE: 'disable' }, `${URL_}?ssl=no-verify`), unchecked)
+  t.equal(tlsOf({ PGSSLMODE: 'require' }, 'postgres:///aries?host=/run/postgresql'), 'optional')
+  t.throws(() => tlsOf({ PGSSLMODE: 'requires' }), /sslmode must be one of .*with PGSSLMODE/)
+})
+
 t.test('a URL that means something else for psql gets a warning', async (t) => {
   const HOME = t.testdir({ '.postgresql': { 'root.crt': '' } })
   const cases: [url: string, variables: Record<string, string>, words: RegExp][] = [
     [`${URL_}?sslmode=require`, { HOME }, /root\.crt, which psql uses; set sslrootcert/],
-    [`${URL_}?ssl_min_protocol_version=TLSv1.3`, {}, /is not encrypted; set sslmode/],
     ['postgres://db/aries?password=a+b', {}, /reads as a space/],
     [`${URL_}?options=-c%20statement_timeout%3D5`, {}, /in options; use statementTimeoutMs/],
     [URL_, { PGOPTIONS: '--enable-seqscan=on' }, /enable-seqscan in PGOPTIONS/],

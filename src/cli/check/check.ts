@@ -9,14 +9,14 @@ import { loadPlatform } from '../../config/project-platform.ts'
 import { positionOf, usesAcme } from '../../config/routes.ts'
 import type { Config } from '../../config/schema.ts'
 import { serviceUserOf } from '../../config/service.ts'
-import { sqliteFile, storeWarnings } from '../../config/store.ts'
+import { sqliteFile, storeTlsProblem, storeWarnings } from '../../config/store.ts'
 import { formatFile, Problems } from '../../config/text/problems.ts'
 import { virtualAddressesOf } from '../../config/virtual-addresses.ts'
 import { missingFiles } from '../../front/files/missing-files.ts'
 import { checkCertificates } from '../../front/listeners/certificates.ts'
 import { nodeWarnings } from '../../front/listeners/node-holes.ts'
 import { missingPrograms } from '../../node/commands/missing-programs.ts'
-import { loadServedConfig } from '../members/releases.ts'
+import { acceptsReleases, loadServedConfig } from '../members/releases.ts'
 import { type ConfigOptions, configFileOf, mapFileOf } from '../terminal/options.ts'
 import { print, printJson, remark } from '../terminal/output.ts'
 import { becomeUser } from './become-user.ts'
@@ -43,15 +43,6 @@ function storeFileProblem({ store }: Pick<Config, 'store'>): string | undefined 
   return why && `${dirname(file)} cannot be used: ${why}`
 }
 
-/** A warning when every user can read the private keys of certificates by ACME. */
-function openStoreWarnings(config: Pick<Config, 'store' | 'listeners'>): string[] {
-  const file = usesAcme(config) ? sqliteFile(config.store) : undefined
-  const mode = file && statSync(file, { throwIfNoEntry: false })?.mode
-  return mode && (mode & OTHERS) !== 0
-    ? [`${file} contains private keys, and every user can read it: run \`chmod 600 ${file}\``]
-    : []
-}
-
 function mayHaveNodes({ map }: Pick<Config, 'map'>): boolean {
   return map.nodes.length > 0 || map.join !== undefined
 }
@@ -75,9 +66,6 @@ function keyWarnings({ keys }: Pick<Config, 'keys'>): string[] {
       ]
     : []
 }
-
-/** The permissions of users outside the group. */
-const OTHERS = 0o007
 
 /** Warnings only: nodes start without these folders and refuse their jobs. */
 function jobFolderWarnings({ jobs }: Pick<Config, 'jobs'>): string[] {
@@ -160,7 +148,7 @@ export async function check(options: CheckOptions): Promise<void> {
     else print(`${formatFile(file)} is valid for a ${options.member}`)
     return
   }
-  const moduleWarnings = await checkFiles(config)
+  const moduleWarnings = await checkFiles(config, await acceptsReleases(configFileOf(options)))
   const warnings = [
     ...new Set([
       ...(await projectWarnings(config)),
@@ -176,7 +164,6 @@ export async function check(options: CheckOptions): Promise<void> {
       ...keyWarnings(config),
       ...jobFolderWarnings(config),
       ...storeWarnings(config.store, await currentEnvironment()),
-      ...openStoreWarnings(config),
       ...ownStoreWarnings(config),
       ...certificateWarnings,
       ...nodeWarnings(config),
@@ -211,16 +198,17 @@ export async function check(options: CheckOptions): Promise<void> {
 }
 
 /** Throws `ARIES_E_CONFIG` if a member could not start or a route not serve. Resolves with warnings. */
-async function checkFiles(config: Config): Promise<string[]> {
+async function checkFiles(config: Config, isStored: boolean): Promise<string[]> {
   const problems = new Problems(config.file)
   // Fronts without nodes open it only for certificates.
   const isUsed = mayHaveNodes(config) || usesAcme(config)
-  const store = isUsed ? storeFileProblem(config) : undefined
+  const tls = isUsed ? await storeTlsProblem(config.store, await currentEnvironment()) : undefined
+  const store = (isUsed ? storeFileProblem(config) : undefined) ?? (isStored ? undefined : tls)
   if (store !== undefined) problems.addAt(config.file, undefined, store, ['store'])
   const modules = await loadModules(config, problems)
   for (const { problem } of modules) {
     if (problem !== undefined) problems.addAt(config.file, undefined, problem)
   }
   if (problems.count > 0) throw problems.toError()
-  return modules.flatMap(({ warning }) => warning ?? [])
+  return [...(tls ? [`store: ${tls}`] : []), ...modules.flatMap(({ warning }) => warning ?? [])]
 }

@@ -44,10 +44,10 @@ t.test('`aries check` names the variables of psql that the store ignores', async
   const config =
     'store: postgres://aries@db/aries\nlisteners: [{ http: 127.0.0.1:8080 }]\nroutes: [{ path: /*, respond: {} }]'
   writeFileSync(join(cwd, 'store.yaml'), config)
-  writeFileSync(join(cwd, 'environment'), 'PGSSLMODE=require\n')
+  writeFileSync(join(cwd, 'environment'), 'PGSSLMODE=require\nPGSSLSNI=0\n')
   const env = { ARIES_ENVIRONMENT_FILE: join(cwd, 'environment'), PGSERVICE: 'shop' }
   const result = await aries(['check', '--config', 'store.yaml'], { cwd, env })
-  t.match(result, { code: 0, stderr: /PGSERVICE.*PGSSLMODE/s })
+  t.match(result, { code: 0, stderr: /PGSERVICE.*PGSSLSNI/s })
 })
 
 t.test(

@@ -2,7 +2,8 @@
 map: ./cluster.yaml
 key: ${ARIES_CLUSTER_KEY}
 encryption: required
-store: postgres://aries:${PGPASSWORD}@db/aries
+# The database has no TLS, and only the containers of this project are on its network.
+store: postgres://aries:${PGPASSWORD}@db/aries?sslmode=disable
 host: { processes: auto }
 listeners:
   # The service `entry` passes connections on to this port, with the address of each client.

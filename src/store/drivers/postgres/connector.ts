@@ -4,6 +4,7 @@ import { AriesError } from '../../../base/errors.ts'
 import type { Logger } from '../../../base/log.ts'
 import { readText } from '../../../base/text.ts'
 import { areShared, isPooled, type Pooling } from './pooler.ts'
+import { allowPlainText, plainTextWords } from './tls-offer.ts'
 import { type PostgresOptions, parsePostgresUrl, postgresDescription } from './url.ts'
 
 const SHARED_CONNECTIONS =
@@ -31,6 +32,7 @@ export class Connector {
   /** The latest valid settings. */
   options: PostgresOptions
   #problem: string | undefined
+  #hasWarnedOfPlainText = false
   /** The first result is kept, because the test needs a further connection. */
   #isShared: Promise<boolean> | undefined
   /** Index of the host for new connections, modulo the number of hosts. */
@@ -44,6 +46,7 @@ export class Connector {
     const settings = (hostIndex = this.hostIndex): pg.ClientConfig => this.#settings(hostIndex)
     const add = (client: pg.Client, hostIndex?: number): void => {
       this.#secure(client as unknown as Internals)
+      if (this.options.isTlsOptional) this.#allowPlainText(client)
       this.#hosts.set(client, (hostIndex ?? this.hostIndex) % this.options.urls.length)
       client.once('end', () => this.#hosts.delete(client))
       if (hostIndex !== undefined) return
@@ -143,6 +146,15 @@ export class Connector {
     const { passwordFile, channelBinding } = this.options
     if (passwordFile !== undefined) client.password = () => passwordIn(passwordFile)
     if (channelBinding === 'require') requireBinding(client)
+  }
+
+  /** A check or a push refuses such a server, but the state that is there must stay in reach. */
+  #allowPlainText(client: pg.Client): void {
+    allowPlainText(client, (isRemote) => {
+      if (!isRemote || this.#hasWarnedOfPlainText) return
+      this.#hasWarnedOfPlainText = true
+      this.#log.warn(`store: ${plainTextWords(client.host)}`)
+    })
   }
 
   /** A file may be missing while it is replaced, so the previous settings stay until it is valid. */

@@ -1,20 +1,20 @@
-/**
- * Warnings where Aries reads a URL or its surroundings otherwise than `psql` does. Aries does not begin to follow these
- * variables: they may be meant for another database of the same program, and a store that works would then fail.
- */
+/** Warnings where Aries reads a URL or its surroundings otherwise than `psql` does. */
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
-import { FIXED_PARAMETERS, parsePostgresUrl, REFUSED_PARAMETERS, urlsOf } from './url.ts'
-
-type Variables = Readonly<Record<string, string | undefined>>
+import {
+  addVariables,
+  FIXED_PARAMETERS,
+  REFUSED_PARAMETERS,
+  urlsOf,
+  type Variables,
+} from './url.ts'
 
 /**
  * The variables of libpq that Aries ignores, each with its parameter, and the value that changes nothing. The driver
- * reads PGHOST, PGPORT, PGDATABASE, PGUSER, PGPASSWORD, PGPASSFILE and PGOPTIONS.
+ * reads PGHOST, PGPORT, PGDATABASE, PGUSER, PGPASSWORD, PGPASSFILE and PGOPTIONS, and `url.ts` those for TLS.
  */
 const IGNORED_VARIABLES: Readonly<Record<string, readonly [parameter: string, usual?: string]>> = {
   PGAPPNAME: ['application_name'],
-  PGCHANNELBINDING: ['channel_binding', 'disable'],
   PGCLIENTENCODING: ['client_encoding'],
   PGCONNECT_TIMEOUT: ['connect_timeout'],
   PGGSSDELEGATION: ['gssdelegation', '0'],
@@ -27,27 +27,16 @@ const IGNORED_VARIABLES: Readonly<Record<string, readonly [parameter: string, us
   PGMINPROTOCOLVERSION: ['min_protocol_version'],
   PGREQUIREAUTH: ['require_auth'],
   PGREQUIREPEER: ['requirepeer'],
-  PGREQUIRESSL: ['sslmode', '0'],
   PGSERVICE: ['service'],
   PGSERVICEFILE: ['servicefile'],
-  PGSSLCERT: ['sslcert'],
   PGSSLCERTMODE: ['sslcertmode'],
   PGSSLCOMPRESSION: ['sslcompression'],
-  PGSSLCRL: ['sslcrl'],
   PGSSLCRLDIR: ['sslcrldir'],
-  PGSSLKEY: ['sslkey'],
-  PGSSLMAXPROTOCOLVERSION: ['ssl_max_protocol_version'],
-  PGSSLMINPROTOCOLVERSION: ['ssl_min_protocol_version'],
-  PGSSLMODE: ['sslmode', 'disable'],
-  PGSSLNEGOTIATION: ['sslnegotiation', 'postgres'],
-  PGSSLROOTCERT: ['sslrootcert'],
   PGSSLSNI: ['sslsni'],
   PGTARGETSESSIONATTRS: ['target_session_attrs', 'any'],
 }
 /** The files in `~/.postgresql` that libpq uses for TLS without being told to. */
 const DEFAULT_FILES = { sslrootcert: 'root.crt', sslcrl: 'root.crl', sslcert: 'postgresql.crt' }
-/** With these, `psql` encrypts although the URL has no `sslmode`. */
-const TLS_PARAMETERS = ['ssl_min_protocol_version', 'ssl_max_protocol_version', 'sslpassword']
 /** The settings of `settings.ts` that an operator may want to set. */
 const OWN_SETTINGS =
   /\b(statement|idle[-_]in[-_]transaction[-_]session)[-_]timeout|plan[-_]cache[-_]mode|enable[-_]seqscan|default[-_]transaction[-_]isolation/i
@@ -55,27 +44,27 @@ const OWN_SETTINGS =
 /** `text` is a valid URL. The warnings show no value, because a value may be a secret. */
 export function libpqWarnings(text: string, variables: Variables): string[] {
   const url = urlsOf(text)[0]!
-  const isEncrypted = parsePostgresUrl(text).ssl !== false
+  addVariables(url, variables)
+  const mode = url.searchParams.get('sslmode') ?? url.searchParams.get('ssl') ?? 'disable'
+  const asksForTls = !['disable', 'false', '0'].includes(mode)
   return [
-    ...variableWarnings(url, variables, isEncrypted),
-    ...(isEncrypted ? fileWarnings(url, variables) : []),
-    ...parameterWarnings(url, variables, isEncrypted),
+    ...variableWarnings(url, variables),
+    ...(asksForTls ? fileWarnings(url, variables) : []),
+    ...parameterWarnings(url, variables),
   ]
 }
 
 /** A parameter of the URL wins over its variable for `psql`, too. */
-function variableWarnings(url: URL, variables: Variables, isEncrypted: boolean): string[] {
+function variableWarnings(url: URL, variables: Variables): string[] {
   return Object.entries(IGNORED_VARIABLES).flatMap(([name, [parameter, usual]]) => {
     const value = variables[name]
-    if (!value || value === usual || isSet(url, parameter)) return []
+    if (!value || value === usual || url.searchParams.has(parameter)) return []
     const [supported, why = REFUSED_PARAMETERS[parameter]] = FIXED_PARAMETERS[parameter] ?? []
     // Of the parameters with fixed values, only this one has an effect.
     const isChoice = parameter === 'target_session_attrs' && value === 'read-write'
     if (supported?.test(value) && !isChoice) return []
     const advice = why === undefined || isChoice ? `set ${parameter} in the url` : why
-    const effect =
-      parameter === 'sslmode' && !isEncrypted ? ', so connections are not encrypted' : ''
-    return [`ignores the variable ${name}${effect}; ${advice}`]
+    return [`ignores the variable ${name}; ${advice}`]
   })
 }
 
@@ -83,17 +72,13 @@ function fileWarnings(url: URL, { HOME }: Variables): string[] {
   if (!HOME) return []
   return Object.entries(DEFAULT_FILES)
     .map(([parameter, name]) => [parameter, join(HOME, '.postgresql', name)] as const)
-    .filter(([parameter, file]) => !isSet(url, parameter) && existsSync(file))
+    .filter(([parameter, file]) => !url.searchParams.has(parameter) && existsSync(file))
     .map(([parameter, file]) => `ignores ${file}, which psql uses; set ${parameter} in the url`)
 }
 
-function parameterWarnings(url: URL, variables: Variables, isEncrypted: boolean): string[] {
+function parameterWarnings(url: URL, variables: Variables): string[] {
   const { searchParams, search, hostname } = url
   const warnings: string[] = []
-  const ofTls = TLS_PARAMETERS.find((name) => searchParams.has(name))
-  if (ofTls !== undefined && !isEncrypted && !isSet(url, 'sslmode')) {
-    warnings.push(`has ${ofTls}, but is not encrypted; set sslmode in the url`)
-  }
   if (search.includes('+')) {
     warnings.push('has a + in a parameter, which Aries reads as a space; write %2B or %20')
   }
@@ -116,8 +101,4 @@ function parameterWarnings(url: URL, variables: Variables, isEncrypted: boolean)
     }
   }
   return warnings
-}
-
-function isSet({ searchParams }: URL, parameter: string): boolean {
-  return searchParams.has(parameter) || (parameter === 'sslmode' && searchParams.has('ssl'))
 }

@@ -1,5 +1,5 @@
 /** Parses the parameters in the URL of a PostgreSQL store. */
-import { readFileSync } from 'node:fs'
+import { existsSync, readFileSync } from 'node:fs'
 import { isAbsolute } from 'node:path'
 import type { ConnectionOptions } from 'node:tls'
 import { suggest } from '../../../base/suggest.ts'
@@ -142,6 +142,21 @@ const NO_HOST = /^(\w+:\/\/(?!\/|\?|$)(?:[^/?#]*@)?)((?::\d*)?(?:[/?].*)?)$/
 /** The characters that the driver does not decode in the name of a database, and that a path may contain. */
 const RESERVED = /%(?:2[46BCF]|3[ABD]|40)/gi
 
+export type Variables = Readonly<Record<string, string | undefined>>
+
+/** The variables of libpq for TLS, by the parameter for which each stands in. */
+const TLS_VARIABLES = {
+  sslmode: 'PGSSLMODE',
+  sslnegotiation: 'PGSSLNEGOTIATION',
+  sslrootcert: 'PGSSLROOTCERT',
+  sslcrl: 'PGSSLCRL',
+  sslcert: 'PGSSLCERT',
+  sslkey: 'PGSSLKEY',
+  ssl_min_protocol_version: 'PGSSLMINPROTOCOLVERSION',
+  ssl_max_protocol_version: 'PGSSLMAXPROTOCOLVERSION',
+  channel_binding: 'PGCHANNELBINDING',
+}
+
 export interface PostgresOptions {
   /** A URL for each host, with the parameters for the driver only. One of the hosts is the primary server. */
   readonly urls: readonly string[]
@@ -149,6 +164,8 @@ export interface PostgresOptions {
   readonly passwordFile: string | undefined
   /** False: no TLS. */
   readonly ssl: ConnectionOptions | false
+  /** Nothing asks for TLS, so a server that offers none is used without. */
+  readonly isTlsOptional: boolean
   /** Whether TLS starts directly or is negotiated first. */
   readonly sslnegotiation: (typeof SSL_NEGOTIATIONS)[number]
   readonly channelBinding: ChannelBinding
@@ -168,9 +185,68 @@ export interface PostgresOptions {
  * reason, and so is one that resembles a real one: a misspelt `sslmode` would otherwise turn
  * encryption off. Others are ignored, see `urlWarnings`. Throws an `Error` with the reason, without the password.
  */
-export function parsePostgresUrl(text: string): PostgresOptions {
-  const hosts = urlsOf(text).map(optionsOf)
-  return { ...hosts[0]!, urls: hosts.flatMap(({ urls }) => urls) }
+export function parsePostgresUrl(
+  text: string,
+  variables: Variables = process.env,
+): PostgresOptions {
+  const hosts = urlsOf(text).map((url) => {
+    const names = addVariables(url, variables)
+    try {
+      return optionsOf(url)
+    } catch (error) {
+      if (names.length === 0) throw error
+      throw new Error(`${(error as Error).message} (with ${names.join(', ')})`, { cause: error })
+    }
+  })
+  // The variables do not count for a Unix socket, so its options must not stand for the other hosts.
+  const first = hosts.find(({ isTlsOptional }) => !isTlsOptional) ?? hosts[0]!
+  return { ...first, urls: hosts.flatMap(({ urls }) => urls) }
+}
+
+/** Adds the variables for TLS where `psql` would follow them. Returns their names. */
+export function addVariables(url: URL, variables: Variables): string[] {
+  const { searchParams, hostname } = url
+  const host = searchParams.get('host') || hostname || variables['PGHOST'] || ''
+  if (/^(\/|%2F)/i.test(host)) return []
+  const names: string[] = []
+  const has = (parameter: string): boolean => searchParams.has(parameter)
+  const given = (parameter: keyof typeof TLS_VARIABLES): string =>
+    searchParams.get(parameter) ?? variables[TLS_VARIABLES[parameter]] ?? ''
+  const add = (parameter: keyof typeof TLS_VARIABLES, value = given(parameter)): void => {
+    if (value === '' || has(parameter)) return
+    searchParams.set(parameter, value)
+    if (variables[TLS_VARIABLES[parameter]]) names.push(TLS_VARIABLES[parameter])
+  }
+  const root = given('sslrootcert')
+  if (!has('ssl')) {
+    // `no-verify` is the word of Node's driver.
+    const asked = given('sslmode').replace('no-verify', 'require')
+    if (asked !== 'allow' && asked !== 'prefer') add('sslmode', asked)
+    if (variables['PGREQUIRESSL'] === '1' && asked === '') add('sslmode', 'require')
+    if (root === SYSTEM) add('sslmode', 'verify-full')
+  }
+  const mode = sslMode(
+    (searchParams.get('sslmode') ?? undefined) as SslMode | undefined,
+    searchParams.get('ssl') ?? undefined,
+  )
+  if (mode === 'disable') return names
+  const checksAuthority = mode === 'require' && !has('sslrootcert') && existsSync(root)
+  if (checksAuthority) searchParams.set('sslmode', 'verify-ca')
+  if (checksAuthority || mode?.startsWith('verify')) {
+    add('sslrootcert')
+    if (existsSync(given('sslcrl'))) add('sslcrl')
+  }
+  if (existsSync(given('sslcert'))) {
+    // A certificate in the URL means `verify-full`, but `psql` checks nothing for that of a variable.
+    if (mode === undefined && !has('sslcert')) add('sslmode', 'require')
+    add('sslcert')
+    add('sslkey')
+  }
+  add('sslnegotiation')
+  add('ssl_min_protocol_version')
+  add('ssl_max_protocol_version')
+  add('channel_binding')
+  return names
 }
 
 function optionsOf(url: URL): PostgresOptions {
@@ -199,8 +275,10 @@ function optionsOf(url: URL): PostgresOptions {
     throw new Error('has a password and a passwordFile; set only one of them')
   }
   const sslnegotiation = choice('sslnegotiation', SSL_NEGOTIATIONS)
+  const mode = sslMode(choice('sslmode', SSL_MODES), take('ssl'))
+  const impliesTls = url.searchParams.has('sslcert') || sslnegotiation === 'direct'
   const ssl = sslOptions({
-    mode: sslMode(choice('sslmode', SSL_MODES), take('ssl')),
+    mode: mode ?? (impliesTls ? 'verify-full' : 'require'),
     rootFile: take('sslrootcert'),
     certificateFile: take('sslcert'),
     keyFile: take('sslkey'),
@@ -212,11 +290,12 @@ function optionsOf(url: URL): PostgresOptions {
   })
   const binding = choice('channel_binding', CHANNEL_BINDINGS)
   if (binding === 'require' && ssl === false) {
-    throw new Error('channel_binding=require needs TLS; set sslmode')
+    throw new Error('channel_binding=require needs TLS; remove sslmode=disable')
   }
   const options = {
     passwordFile,
     ssl,
+    isTlsOptional: mode === undefined && !impliesTls && binding !== 'require',
     sslnegotiation: sslnegotiation ?? 'postgres',
     channelBinding: binding ?? 'disable',
     needsReadWrite: take('target_session_attrs') === 'read-write',
@@ -395,7 +474,7 @@ function sslMode(mode: SslMode | undefined, ssl: string | undefined): SslMode | 
 }
 
 interface SslInit {
-  readonly mode: SslMode | undefined
+  readonly mode: SslMode
   readonly rootFile: string | undefined
   readonly certificateFile: string | undefined
   readonly keyFile: string | undefined
@@ -428,7 +507,7 @@ function sslOptions(init: SslInit): PostgresOptions['ssl'] {
       'sslcert, sslkey and sslnegotiation=direct need TLS; remove them, or set sslmode=verify-full',
     )
   }
-  if (mode === 'disable' || (mode === undefined && !needsTls)) return false
+  if (mode === 'disable') return false
   return {
     ...(mode === 'require' && { rejectUnauthorized: false }),
     ...(mode === 'verify-ca' && { checkServerIdentity: () => undefined }),
