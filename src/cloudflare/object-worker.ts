@@ -1,4 +1,5 @@
 /** The worker that runs the objects of a class. */
+import { DROPS_FAILED_ALARMS } from '../worker/event-order.ts'
 import { SQL_DIALECT } from '../worker/sql.ts'
 import type { WorkerSocket } from '../worker/web-socket.ts'
 import type { WorkerClass } from '../worker/worker.ts'
@@ -33,6 +34,7 @@ export function workerOf(ProjectClass: ObjectClass): WorkerClass {
   return class extends CalledWorker {
     static override readonly schema: readonly string[] = []
     static readonly [SQL_DIALECT] = dialect
+    static readonly [DROPS_FAILED_ALARMS] = true
     #object!: DurableObject
     #state!: DurableObjectState
     /** Client id → the project's end of a hibernatable WebSocket. */

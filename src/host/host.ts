@@ -161,7 +161,7 @@ export class Host {
         standbyState: (name, from) => this.#standbys.take(name, from),
         onLost: (id) => this.#gone(id, 'fenced'),
       },
-      { node, freezeState: limits.freezeState === true },
+      { node },
     )
     this.#table = table
     this.#observed = new ObservedTurns(table.work.counts)

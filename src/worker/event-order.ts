@@ -33,6 +33,9 @@ export interface EventScheduler {
  */
 export const ANSWER_METHOD: unique symbol = Symbol('the method for answers')
 
+/** A static member: an alarm of this class is dropped after its quick retries, as that of a Durable Object is. */
+export const DROPS_FAILED_ALARMS: unique symbol = Symbol('drops failed alarms')
+
 /**
  * Method of an instance: the worker is about to leave, and only waits for its running events. It runs outside of them, so
  * it must only end those that would wait for long. Registered, because the class may stem from another copy of Aries.

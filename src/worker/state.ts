@@ -1,7 +1,7 @@
 /**
  * The state of a worker: a map whose entries are committed, replicated and moved one by one. The encoded bytes after
- * the last successful turn are authoritative. A turn that throws drops every value it touched, which also undoes
- * changes inside objects.
+ * the last successful turn are authoritative. Changes inside the objects that `get` has returned count like those of
+ * `set`: a turn stores them, and a turn that throws undoes them.
  */
 import { AriesError } from '../base/errors.ts'
 import { limitError } from '../base/limits.ts'
@@ -21,12 +21,10 @@ import {
   withRank,
 } from './section.ts'
 import { type SectionProvider, SparseSections } from './sparse-sections.ts'
-import type { StateGuard } from './state-guard.ts'
+import { StateWatch } from './state-watch.ts'
+import { ValueSnapshot } from './value-snapshot.ts'
 
-/**
- * `this.state` of a worker. Objects returned by `get` are the worker's own copies: call `set` again
- * after changing one.
- */
+/** `this.state` of a worker. A change in an object that `get` has returned is saved, unless the class is `interleaving`. */
 export interface State<S extends object> {
   readonly size: number
   get<K extends keyof S & string>(name: K): S[K] | undefined
@@ -60,6 +58,8 @@ interface Deletion {
 /** The change of an entry in a turn. `again`: deleted and then set, so that it is last, as in a `Map`. */
 type Change = 'set' | 'deleted' | 'again'
 
+const IN_A_READ = 'in a read: with `readsMax` above 1, GET and HEAD requests are read-only'
+
 export const NO_CHANGE: Changes = { set: [], remove: [] }
 
 /** An interleaving worker may change its state at any time: values are copied, and encoded by `set`. */
@@ -75,7 +75,7 @@ export class SectionState implements State<Record<string, unknown>> {
   idleReads = 0
   #sections: SectionMap
   readonly #values = new Map<string, unknown>()
-  /** Names of objects that this turn read. They are dropped if the turn throws. */
+  /** Names of objects that this turn read. */
   readonly #read = new Set<string>()
   readonly #changed = new Map<string, Change>()
   /** Internal sections that this turn set (encoded) or removed (undefined). */
@@ -85,7 +85,9 @@ export class SectionState implements State<Record<string, unknown>> {
   #size: number
   #mode: 'idle' | 'turn' | 'reads' = 'idle'
 
-  readonly #guard: StateGuard | undefined
+  #watch = new StateWatch()
+  /** See `compareAllNext`. */
+  #isThorough = false
   readonly #isOfEndedTurn: () => boolean
   readonly #interleaving: InterleavingOptions | undefined
   /** Encoded values that this turn has set. Replaces `#values` for an interleaving worker. */
@@ -98,12 +100,10 @@ export class SectionState implements State<Record<string, unknown>> {
   /** `isOfEndedTurn`: whether the running code belongs to a turn that has ended. Sparse sections are not copied. */
   constructor(
     sections: Iterable<readonly [string, Uint8Array]> = [],
-    guard?: StateGuard,
     isOfEndedTurn: () => boolean = () => false,
     interleaving?: InterleavingOptions,
   ) {
     this.#interleaving = interleaving
-    this.#guard = guard
     this.#isOfEndedTurn = isOfEndedTurn
     this.#sections = sectionMapOf(sections)
     this.#size = this.#sections.size - this.#sections.reservedCount
@@ -112,7 +112,7 @@ export class SectionState implements State<Record<string, unknown>> {
   /** Replaces all sections. No turn may be running. */
   reset(sections: Iterable<readonly [string, Uint8Array]>): void {
     this.#sections = sectionMapOf(sections)
-    this.#values.clear()
+    this.#forgetValues()
     this.rollBack()
   }
 
@@ -123,8 +123,8 @@ export class SectionState implements State<Record<string, unknown>> {
       if (value) this.#sections.set(name, value)
       else this.#sections.delete(name)
       this.#size += Number(this.has(name)) - Number(had)
+      this.#watch.forget(name)
       if (this.#changed.has(name)) continue
-      this.#guard?.unguard(name)
       this.#values.delete(name)
     }
   }
@@ -167,7 +167,7 @@ export class SectionState implements State<Record<string, unknown>> {
   takeSections(): Iterable<[string, Uint8Array]> {
     const taken = this.#sections
     this.#sections = new SectionMap()
-    this.#values.clear()
+    this.#forgetValues()
     return taken instanceof SparseSections ? taken.inMemory() : taken
   }
 
@@ -181,8 +181,9 @@ export class SectionState implements State<Record<string, unknown>> {
     if (this.#mode === 'idle') this.idleReads++
     const known = this.#values.get(name)
     if (known !== undefined) {
-      if (typeof known === 'object') this.#read.add(name)
-      return known
+      if (typeof known !== 'object' || this.#changed.has(name)) return known
+      this.#read.add(name)
+      if (this.#watch.mayLend(name)) return known
     }
     if (this.#changed.has(name) || isReserved(name)) return undefined
     const bytes = this.#sections.get(name)
@@ -190,7 +191,7 @@ export class SectionState implements State<Record<string, unknown>> {
     const value = decodeSection(bytes)
     this.#values.set(name, value)
     this.#read.add(name)
-    this.#guard?.onRead(name, value, bytes.length)
+    if (isObject(value)) this.#watch.lend(name, new ValueSnapshot(value, bytes.length))
     return value
   }
 
@@ -209,7 +210,6 @@ export class SectionState implements State<Record<string, unknown>> {
       checkName(name)
       this.#size++
     }
-    this.#guard?.unguard(name)
     if (copy) this.#keepCopy(name, copy)
     else this.#values.set(name, typeof value === 'object' ? copyIfBytes(value) : value)
     const before = this.#changed.get(name)
@@ -252,7 +252,6 @@ export class SectionState implements State<Record<string, unknown>> {
     }
     this.#logEntry(name)
     this.#size--
-    this.#guard?.unguard(name)
     this.#values.delete(name)
     if (this.#interleaving) this.#keepCopy(name, undefined)
     this.#changed.set(name, 'deleted')
@@ -371,7 +370,30 @@ export class SectionState implements State<Record<string, unknown>> {
 
   /** Begins a read, which may run at the same time as other reads. Nothing can be changed. */
   beginRead(): void {
+    // What a timer has changed is not the fault of the read.
+    if (this.#mode === 'idle' && !this.isBehind && this.#changedInPlace().length > 0)
+      this.#watch.isBehind = true
     this.#mode = 'reads'
+  }
+
+  /** Whether a change in place may be there that no turn has stored. A turn after `compareAllNext` stores it. */
+  get isBehind(): boolean {
+    return this.#watch.isBehind
+  }
+
+  /** The next `keepChanges` compares all values, however long that takes. */
+  compareAllNext(): void {
+    this.#isThorough = true
+  }
+
+  /** Makes the changes in place part of the running turn. Call it before `touched` and `endTurn`. */
+  keepChanges(): void {
+    for (const name of this.#changedInPlace(this.#isThorough)) this.#changed.set(name, 'set')
+    this.#isThorough = false
+  }
+
+  #changedInPlace(isThorough = false): readonly string[] {
+    return this.#watch.find(this.#read, this.#changed, isThorough)
   }
 
   /**
@@ -381,12 +403,11 @@ export class SectionState implements State<Record<string, unknown>> {
   endTurn(bytesMax = Number.POSITIVE_INFINITY, replaced?: ReplacedEntries): Changes {
     this.#mode = 'idle'
     try {
-      this.#guard?.check()
       const changes = this.touched ? this.#encodeChanges(bytesMax, replaced) : NO_CHANGE
       for (const name of changes.remove) this.#sections.delete(name)
       for (const { name, value } of changes.set) this.#sections.set(name, value)
-      // The cached value is the author's own object. The next `get` returns a guarded one.
-      if (this.#guard) for (const name of this.#changed.keys()) this.#values.delete(name)
+      if (this.#deletion) this.#forgetValues()
+      else if (!this.#interleaving) for (const name of this.#changed.keys()) this.#onStored(name)
       // Clearing an empty map costs as much as clearing a full one.
       if (this.#read.size > 0) this.#read.clear()
       if (this.#changed.size > 0) this.#changed.clear()
@@ -400,11 +421,19 @@ export class SectionState implements State<Record<string, unknown>> {
     }
   }
 
+  #onStored(name: string): void {
+    const value = this.#values.get(name)
+    if (!isObject(value)) this.#watch.forget(name)
+    else if (!this.#watch.onStored(name, value, this.#sections.bytesOf(name)!))
+      this.#values.delete(name)
+  }
+
   /** Ends the turn and discards its changes. */
   rollBack(): void {
     this.#mode = 'idle'
     for (const name of this.#changed.keys()) this.#values.delete(name)
-    this.#dropRead()
+    this.#watch.undo(this.#values)
+    this.#read.clear()
     this.#changed.clear()
     this.#reserved.clear()
     this.#clearCopies()
@@ -412,25 +441,20 @@ export class SectionState implements State<Record<string, unknown>> {
     this.#size = this.#sections.size - this.#sections.reservedCount
   }
 
-  /** `last`: no other read is running. A read that threw may have left changed values behind. */
+  /** `last`: no other read is running. Throws if a value was changed in place. */
   endRead(threw: boolean, last: boolean): void {
     if (last) this.#mode = 'idle'
-    try {
-      if (!threw) this.#guard?.check()
-    } catch (error) {
-      this.#dropRead()
-      throw error
-    }
-    if (threw) this.#dropRead()
-    else if (last) this.#read.clear()
+    // While the watch is behind, a change may be that of an earlier turn.
+    const [name] = this.isBehind ? [] : this.#changedInPlace(threw)
+    if (last && name !== undefined) this.#watch.undo(this.#values)
+    if (last) this.#read.clear()
+    if (name === undefined || threw) return
+    throw new AriesError('ARIES_E_WORKER_FAILED', `state "${name}" cannot be changed ${IN_A_READ}`)
   }
 
-  #dropRead(): void {
-    for (const name of this.#read) this.#values.delete(name)
-    this.#read.clear()
-    if (!this.#guard) return
-    this.#guard.clear()
+  #forgetValues(): void {
     this.#values.clear()
+    this.#watch = new StateWatch()
   }
 
   #clearCopies(): void {
@@ -447,7 +471,7 @@ export class SectionState implements State<Record<string, unknown>> {
       name === undefined ? 'the worker' : isReserved(name) ? 'the alarm' : `state "${name}"`
     const when =
       this.#mode === 'reads' && !isOfEndedTurn
-        ? 'in a read: with `readsMax` above 1, GET and HEAD requests are read-only'
+        ? IN_A_READ
         : `${isOfEndedTurn ? 'by a turn that has ended' : 'outside a turn'}: code that runs after the response, such as a timer, must call a method of its worker to save`
     throw new AriesError('ARIES_E_WORKER_FAILED', `${what} cannot be changed ${when}`)
   }
@@ -524,6 +548,10 @@ export class SectionState implements State<Record<string, unknown>> {
     const bytes = this.#sections.bytesOf(name)
     return bytes === undefined ? 0 : name.length + bytes
   }
+}
+
+function isObject(value: unknown): value is object {
+  return typeof value === 'object' && value !== null
 }
 
 function sectionMapOf(sections: Iterable<readonly [string, Uint8Array]>): SectionMap {

@@ -2,7 +2,7 @@ import type { AlarmRule } from '../base/alarm-rule.ts'
 import { AriesError } from '../base/errors.ts'
 import type { Bytes } from './bytes.ts'
 import type { Workers } from './calls.ts'
-import type { ANSWER_METHOD, EventScheduler } from './event-order.ts'
+import type { ANSWER_METHOD, DROPS_FAILED_ALARMS, EventScheduler } from './event-order.ts'
 import type { SQL_DIALECT, Sql, SqlDialect, SqlFunctions } from './sql.ts'
 import type { State } from './state.ts'
 import type { WebSockets, WorkerSocket } from './web-socket.ts'
@@ -209,8 +209,8 @@ export abstract class Worker<S extends object = Record<string, unknown>> {
   stop?(reason: StopReason): void | Promise<void>
   /**
    * Called at the time set with `setAlarm`; `at` is that time. The alarm is removed when the turn
-   * is committed, unless the turn set a new one. If the turn throws, `alarm` is retried up to ten
-   * times: after 1 s, then 2 s, up to 60 s. A named alarm also passes its name and its payload.
+   * is committed, unless the turn set a new one. If the turn throws, `alarm` is retried until it succeeds:
+   * after 1 s, then 2 s, and at last every 10 minutes. A named alarm also passes its name and its payload.
    * `failures`: how often this alarm has failed before, if it has.
    */
   alarm?(at: number, name?: string, payload?: unknown, failures?: number): void | Promise<void>
@@ -281,5 +281,6 @@ export interface WorkerClass {
   readonly sqlFunctions?: SqlFunctions
   readonly [SQL_DIALECT]?: SqlDialect
   readonly [ANSWER_METHOD]?: string
+  readonly [DROPS_FAILED_ALARMS]?: boolean
   readonly [BEFORE_DEPLOY]?: (workers: Workers) => Promise<readonly string[]>
 }

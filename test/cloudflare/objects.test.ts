@@ -133,6 +133,13 @@ t.test('a failed alarm rings again, with the number of its attempts', async (t) 
   t.equal(await alarmOf('retries'), null)
 })
 
+t.test('an alarm that always fails is dropped, as at Cloudflare', async (t) => {
+  alarms.ring = () => Promise.reject(new Error('as asked'))
+  await inObject('hopeless', ({ storage }) => storage.setAlarm(Date.now() + 1e6))
+  for (let i = 0; i <= 10; i++) await t.rejects(ring('hopeless'), /as asked/)
+  t.equal(await alarmOf('hopeless'), null)
+})
+
 t.test('keeps the alarm that its handler sets or deletes', async (t) => {
   const next = Date.now() + 2e6
   const cases: [code: (ctx: DurableObjectState) => unknown, after: number | null][] = [

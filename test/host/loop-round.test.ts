@@ -20,7 +20,7 @@ async function roundsOf(keys: string, turnMs: number): Promise<string[]> {
   const clock = { ...realWorld.clock, nowMs: () => nowMs }
   const deps = workerDeps(Idle, clock, async () => [])
   Object.defineProperty(deps.committer.readLease, 'fresh', { value: true })
-  const state = { node: 'n', epoch: 1, seq: 0, version: 0, config, freezeState: true }
+  const state = { node: 'n', epoch: 1, seq: 0, version: 0, config }
   const open = (key: string): OpenWorker =>
     new OpenWorker(deps, { ...state, id: { class: 'c', key }, sections: new Map() })
   const workers = new Map(Array.from(new Set(keys), (key) => [key, open(key)]))

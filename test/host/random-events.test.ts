@@ -79,7 +79,6 @@ class Bench {
       sections: new Map(this.stored),
       version: this.#seq === 0 ? 0 : 1,
       config,
-      freezeState: true,
     })
     this.#connect(worker)
     return worker

@@ -28,7 +28,7 @@ t.test('after 2 s of silence, alarms and messages wait, and requests still run',
     5_000,
   )
   Object.defineProperty(deps.committer.readLease, 'fresh', { value: true })
-  const state = { node: 'n', epoch: 1, seq: 0, version: 0, config, freezeState: true }
+  const state = { node: 'n', epoch: 1, seq: 0, version: 0, config }
   const open = (key: string): OpenWorker =>
     new OpenWorker(deps, { ...state, id: { class: 'c', key }, sections: new Map() })
   const [busy, idle] = [open('busy'), open('idle')]

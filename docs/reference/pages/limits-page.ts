@@ -43,7 +43,8 @@ const TOPICS: Readonly<Record<string, Readonly<Record<string, string>>>> = {
     turnBytes: 'one turn changes more than {RECORD_BYTES_MAX}.',
     replyBytes: 'the response to a request with an `Idempotency-Key` exceeds {REPLY_BYTES_MAX}.',
     alarms: 'a worker has {ALARMS_MAX} named alarms.',
-    alarmRetries: 'an alarm has failed {RETRIES_MAX} retries, and is dropped.',
+    alarmRetries:
+      'an alarm has failed {RETRIES_MAX} retries, and is [tried slowly](worker.md#alarms) from then on.',
     callDepth: 'a chain of calls passes through more than {CHAIN_MAX} workers.',
     waitingBodyBytes: 'the request bodies that wait in a host exceed {HELD_BYTES_MAX}.',
     outageBacklog: 'too many changes wait in a host while the store is away.',

@@ -309,7 +309,7 @@ export class TestWorkers<C extends TestClasses> {
           return alarms.alarmClock
         },
       },
-      { id, node: NODE, epoch: 1, seq: 0, sections, version, config, freezeState: true },
+      { id, node: NODE, epoch: 1, seq: 0, sections, version, config },
     )
   }
 

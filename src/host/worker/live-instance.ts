@@ -8,7 +8,6 @@ import { CallError } from '../../worker/call-error.ts'
 import type { Savepoint } from '../../worker/event-order.ts'
 import { END_WAITS } from '../../worker/event-order.ts'
 import { type Changes, NO_CHANGE, type ReplacedEntries, SectionState } from '../../worker/state.ts'
-import { FROZEN_HINT, isFrozenChange, StateGuard } from '../../worker/state-guard.ts'
 import type {
   StopReason,
   Worker,
@@ -60,8 +59,6 @@ interface LiveInstanceInit {
   /** Only for an interleaving worker. */
   readonly events: RunningEvents | undefined
   readonly config: () => ClassConfig
-  /** For development; see `StateGuard`. */
-  readonly freezeState: boolean
 }
 
 export class LiveInstance {
@@ -205,6 +202,10 @@ export class LiveInstance {
       error || !sessionLog
         ? undefined
         : currentTurn.run(turn, () => sessionLog.write(turn, this.state))
+    // No later turn of a frozen worker would compare the rest.
+    if (mail.whenFrozen === 'runs') this.state.compareAllNext()
+    // The messages of a timer do not wait for a commit of what the timer has changed.
+    if (!error && !(turn.mail instanceof OutboundMessagesMail)) this.state.keepChanges()
     const touched = this.isTouched || turn.migrates
     // Nothing changed, and the node is known to own the worker. So no commit is needed.
     const fresh = !touched && commits.fresh
@@ -293,7 +294,6 @@ export class LiveInstance {
       if (last) this.#database?.endStatements()
       this.state.endRead(failure !== undefined, last)
     } catch (changed) {
-      // The guard found a change.
       error = this.failure(changed, mail)
     }
     const { fresh } = commits
@@ -374,31 +374,27 @@ export class LiveInstance {
     const isCall = cause instanceof CallError
     const isOurs = cause instanceof AriesError && !isCall && NOT_THE_WORKERS.has(cause.code)
     if (isOurs && !EXPLAINED_IN_LOG.has(cause.code)) return cause
-    const hint = this.#init.freezeState && isFrozenChange(cause) ? FROZEN_HINT : undefined
-    this.#deps.log.warn({ err: cause, worker: this.#init.name, requestId, hint }, 'worker threw')
-    const message = messageOf(cause)
-    const text = hint === undefined ? message : `${message}; ${hint}`
+    this.#deps.log.warn({ err: cause, worker: this.#init.name, requestId }, 'worker threw')
     const code = isOurs ? cause.code : 'ARIES_E_WORKER_FAILED'
-    return new AriesError(code, `${this.#init.name}: ${text}`, { cause })
+    return new AriesError(code, `${this.#init.name}: ${messageOf(cause)}`, { cause })
   }
 
   #stateOf(sections: Iterable<readonly [string, Uint8Array]>): SectionState {
-    const { name: worker, events, config, freezeState } = this.#init
+    const { name: worker, events, config } = this.#init
     if (events) {
       const begin = (): void => {
         if (!events.ensureStep()) this.onRefused?.()
       }
       const bytesMax = (): number => config().stateBytesMax
-      return new SectionState(sections, undefined, undefined, { begin, bytesMax })
+      return new SectionState(sections, undefined, { begin, bytesMax })
     }
-    const guard = freezeState ? new StateGuard() : undefined
     // Whether the running code belongs to an earlier turn of the worker: its changes would become part of the present
     // one. Code of other workers can only be here by a callback of a connection that they share.
     const isOfEndedTurn = (): boolean => {
       const from = currentTurn.getStore()
       return from?.isOver === true && from.worker === worker
     }
-    return new SectionState(sections, guard, isOfEndedTurn)
+    return new SectionState(sections, isOfEndedTurn)
   }
 
   #openDatabase(): WorkerDatabase | undefined {

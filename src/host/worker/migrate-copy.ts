@@ -27,6 +27,7 @@ export async function migrateCopy(
     state.beginTurn()
     await runOutsideTurns(formatWorkerId(id), () => migrate(state, version, workerClass, database))
     database?.commit()
+    state.keepChanges()
     const changes = state.endTurn(config?.stateBytesMax)
     return { sections: state.sections, changes }
   } finally {

@@ -11,7 +11,7 @@ import { formatWorkerId, type WorkerId } from '../../base/identity.ts'
 import { limitError, limitReached } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
 import { hashText } from '../../base/rendezvous.ts'
-import type { Clock } from '../../base/world.ts'
+import type { Clock, TimerHandle } from '../../base/world.ts'
 import type { ClassConfig, Schedule } from '../../config/schema.ts'
 import { BROUGHT_MS } from '../../sickness/brought-trouble.ts'
 import { FIRST_TURNS, type Sample } from '../../sickness/sampler.ts'
@@ -19,7 +19,7 @@ import { FROZEN_SECTION } from '../../store/sections.ts'
 import type { EventKind } from '../../wire/trial.ts'
 import { applicationOf } from '../../worker/application.ts'
 import { type Connect, setOutgoing } from '../../worker/connection.ts'
-import { ANSWER_METHOD } from '../../worker/event-order.ts'
+import { ANSWER_METHOD, DROPS_FAILED_ALARMS } from '../../worker/event-order.ts'
 import { closeSections } from '../../worker/sparse-sections.ts'
 import type { SectionState } from '../../worker/state.ts'
 import type { StopReason, WorkerClass } from '../../worker/worker.ts'
@@ -60,6 +60,8 @@ import { UnawaitedWork } from './turns/unawaited.ts'
 
 /** How long the turns of one worker run before the event loop handles other events. */
 const SLICE_MS = 2
+/** How long a change in place can stay unsaved while the state `isBehind`. */
+const CATCH_UP_MS = 250
 /** Workers with more data on disk do not fall asleep. */
 const AWAKE_BYTES_MIN = 16 * 1024 * 1024
 /** The first turns of a worker may be slow on any machine, so only their failures count. */
@@ -71,7 +73,6 @@ interface OpenWorkerInit extends LoadedState {
   readonly id: WorkerId
   readonly node: string
   readonly config: ClassConfig
-  readonly freezeState: boolean
 }
 
 export interface OpenWorkerDeps {
@@ -158,6 +159,7 @@ export class OpenWorker {
   /** The last `start` was undone because the store is away. Each read would repeat it. */
   #startNeedsStore = false
   #isReloading = false
+  #catchUpTimer: TimerHandle | undefined
 
   constructor(deps: OpenWorkerDeps, init: OpenWorkerInit) {
     const { id, node } = init
@@ -249,7 +251,6 @@ export class OpenWorker {
         },
         events: this.#events,
         config: () => this.config,
-        freezeState: init.freezeState,
       },
       init.sections,
       this.commits.version,
@@ -257,7 +258,9 @@ export class OpenWorker {
     this.frozen = this.state.sections.has(FROZEN_SECTION)
     const schedules = (): readonly Schedule[] => this.#schedules
     const state = (): SectionState => this.instance.state
-    const alarmDeps = { ...deps, state, schedules, offer, interleaves: this.running.interleaves }
+    const { interleaves } = this.running
+    const dropsFailed = workerClass[DROPS_FAILED_ALARMS]
+    const alarmDeps = { ...deps, state, schedules, offer, interleaves, dropsFailed }
     this.#alarm =
       deps.alarmClockOf?.(alarmDeps, name) ??
       new AlarmClock({ ...alarmDeps, durable: () => this.commits.durable() }, name)
@@ -514,9 +517,23 @@ export class OpenWorker {
       this.onLost('the worker was deleted')
       if (this.isPaused) this.resume()
     }
+    if (this.state.isBehind) this.#catchUpLater()
     if (isStale) this.commits.reloadIfDue()
     if (this.#onQuiet) this.#checkQuiet()
     return finished.error
+  }
+
+  #catchUpLater(): void {
+    this.#catchUpTimer ??= this.#deps.clock.after(CATCH_UP_MS, () => {
+      this.#catchUpTimer = undefined
+      if (this.state.isBehind && !this.dropped) this.offer(this.#catchUpMail(), true)
+    })
+  }
+
+  /** A turn that saves all changes in place. */
+  #catchUpMail(): Mail {
+    const run = (): void => this.state.compareAllNext()
+    return new InternalMail(this.#deps.clock.nowMs(), { whenFrozen: 'waits', run })
   }
 
   #count({ mail, startedMs }: Turn, value: unknown, error: AriesError | undefined): void {
@@ -731,7 +748,7 @@ export class OpenWorker {
     const isLarge = this.state.absentBytes >= AWAKE_BYTES_MIN
     const mustStayAwake = this.frozen || this.onLost !== undefined || isFollowed || isLarge
     const hasWork = this.load > 0 || this.streams.size > 0 || !this.sessions.maySleep
-    const isBusy = hasWork || this.background.size > 0
+    const isBusy = hasWork || this.background.size > 0 || this.state.isBehind
     return !mustStayAwake && !isBusy && this.commits.settled
   }
 
@@ -795,6 +812,7 @@ export class OpenWorker {
       // The next host cannot run this mail.
       for (const mail of this.mailbox.takeMatching((one) => one instanceof OutboundMessagesMail))
         this.#run(mail)
+      if (this.state.isBehind && !this.dropped) this.#run(this.#catchUpMail())
       // No code of a frozen worker runs.
       if (!this.instance.hasStop || this.frozen || this.dropped) {
         this.pause(onQuiet)
@@ -809,6 +827,7 @@ export class OpenWorker {
           this.abort(overdue, limitError('move.turnBudgetMs', 'ARIES_E_TIMEOUT', words))
       })
       this.stopped = true
+      this.state.compareAllNext()
       this.#onQuiet = () => {
         timer.cancel()
         onQuiet()
@@ -848,6 +867,7 @@ export class OpenWorker {
     this.commits.retire()
     this.#deps.committer.whenBack.delete(this.#onStoreBack)
     this.#alarm.stop()
+    this.#catchUpTimer?.cancel()
     if (commandMs === undefined) this.streams.abandon()
     else this.streams.leave(commandMs)
     this.#endCode(commandMs !== undefined)

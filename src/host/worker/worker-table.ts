@@ -111,7 +111,7 @@ export class WorkerTable {
   /** See `Background`. */
   readonly afterTurns = new Set<Promise<void>>()
   readonly #deps: WorkerTableDeps
-  readonly #init: { readonly node: string; readonly freezeState: boolean }
+  readonly #init: { readonly node: string }
   readonly #opening = new Map<string, { epoch: number; done: Promise<void> }>()
   /** Workers that are about to be tested here, with callbacks for the result of `start`. */
   readonly #testStarts = new Map<string, (error?: AriesError) => void>()
@@ -123,7 +123,7 @@ export class WorkerTable {
   #wakes = 0
   #fenced = false
 
-  constructor(deps: WorkerTableDeps, init: { node: string; freezeState: boolean }) {
+  constructor(deps: WorkerTableDeps, init: { node: string }) {
     this.#deps = deps
     this.#init = init
     this.#reader = new StateReader(deps)

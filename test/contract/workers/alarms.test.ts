@@ -105,6 +105,21 @@ t.test('an alarm that throws is tried ten times more, and then keeps its rhythm'
   t.equal(await run((self) => self.getAlarm('bad')), 20 * MINUTE_MS)
 })
 
+t.test('an alarm that keeps throwing is tried every ten minutes until it succeeds', async (t) => {
+  const DAY_MS = 24 * 60 * MINUTE_MS
+  const { workers, agenda, run, rang } = setUp(t, {
+    alarm: () => Date.now() < 3 * DAY_MS && JSON.parse(''),
+  })
+  await run((self) => self.setAlarm(1_000))
+  await t.rejects(workers.advance(DAY_MS))
+  await agenda.move()
+  await t.rejects(workers.advance(3 * DAY_MS))
+  const times = rang.map(([ms]) => Number(ms))
+  t.same(new Set(times.slice(11).map((ms, i) => ms - times[10 + i]!)), new Set([10 * MINUTE_MS]))
+  t.equal(times.filter((ms) => ms >= 3 * DAY_MS).length, 1)
+  t.equal(await run((self) => self.getAlarm()), null)
+})
+
 t.test('the alarm of a worker that does not start is never given up', async (t) => {
   const startsMs: number[] = []
   const start = () => startsMs.push(Date.now()) > 1 && Date.now() < 20 * MINUTE_MS && JSON.parse('')

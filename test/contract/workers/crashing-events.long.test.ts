@@ -1,7 +1,8 @@
-/** Events that Aries repeats by itself come to an end, although each attempt kills the host. */
+/** Events that Aries repeats by itself come to an end or slow down, although each attempt kills the host. */
 import { rmSync } from 'node:fs'
 import { connect } from 'aries/client'
 import t from 'tap'
+import { aries } from '../../helpers/aries.ts'
 import { writeProject } from '../../helpers/project-cluster.ts'
 import { isOpen, note, Scripted } from '../../helpers/scripted.ts'
 import { ScriptedCluster } from '../../helpers/scripted-cluster.ts'
@@ -56,16 +57,22 @@ const app = await ScriptedCluster.start(t, { workers, config })
 t.teardown(() => rmSync(project, { recursive: true }))
 t.jobs = 4
 
-t.test('an alarm is given up', async (t) => {
+t.test('an alarm is kept, tried slowly, and shown', async (t) => {
   const worker = app.worker('deadly', 'alarm')
   await worker.ask((self) => self.setAlarm(Date.now() + 3_000))
   await until(
-    'it is given up',
-    () => app.cluster.logs(10_000).includes('alarm given up'),
+    'its quick retries are over',
+    () => app.cluster.logs(10_000).includes('alarm keeps failing'),
     PATIENCE_MS,
   )
   t.ok(app.notes('alarm').length >= 11, 'after all its retries')
-  t.equal(await worker.run((self) => self.getAlarm()), null)
+  await until(
+    'the worker has its alarm',
+    async () => !!(await worker.run((self) => self.getAlarm())),
+  )
+  const shown = /the alarm of deadly\/alarm keeps failing, and is tried every 10 minutes/
+  const status = () => aries(['status', '--admin', app.cluster.adminAddress])
+  await until('the status shows it', async () => shown.test((await status()).stdout))
 })
 
 t.test('an alarm outlasts a start that crashes, which leaves the shared host', async (t) => {

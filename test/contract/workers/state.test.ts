@@ -1,4 +1,4 @@
-/** `state`: its values, and that `aries/testing` and `aries dev` catch changes in place. */
+/** `state`: its values, and their changes in place. */
 import { inspect } from 'node:util'
 import t from 'tap'
 import { turnsOfWorker } from '../../helpers/turns.ts'
@@ -65,44 +65,70 @@ t.test('invalid names, and entries or turns that are too large, are refused', as
   await turn(({ state }) => t.equal(state.size, 0))
 })
 
-t.test('a change in place is caught, at once or at the end of its turn', async (t) => {
-  const caught = async <T>(value: T, change: (value: T) => unknown, why: RegExp): Promise<void> => {
-    const { turn } = turnsOfWorker()
-    await turn(({ state }) => state.set('value', structuredClone(value)))
-    await t.rejects(
-      turn(({ state }) => change(state.get('value') as T)),
-      why,
+t.test('a change in place is saved, or undone with its turn', async (t) => {
+  const check = async <T>(value: T, change: (value: T) => unknown): Promise<void> => {
+    const { turn, move } = turnsOfWorker()
+    const changed = structuredClone(value)
+    change(changed)
+    let kept!: T
+    await turn(({ state }) => state.set('got', structuredClone(value)).set('kept', value))
+    await turn(({ state }) => (kept = state.get('kept') as T))
+    const both = (state: { get(name: string): unknown }) => [state.get('got') as T, kept]
+    await t.rejects(turn(({ state }) => [both(state).map(change), JSON.parse('')]))
+    await turn(({ state }) => t.same(both(state), [value, value], `${change} is undone`))
+    await turn(({ state }) => both(state).map(change))
+    await move()
+    await turn(({ state }) =>
+      t.same([state.get('got'), state.get('kept')], [changed, changed], `${change} is saved`),
     )
-    await turn(({ state }) => t.same(state.get('value'), value))
   }
-  const atOnce = /Cannot .*change a copy/
-  const atTheEnd = /state "value" was changed in place; .*change a copy/
-  await caught([1, 2], (list) => list.push(3), atOnce)
-  await caught([1, 2], (list) => list.pop(), atOnce)
-  await caught([2, 1], (list) => list.sort((a, b) => a - b), atOnce)
-  await caught([1, 2], (list) => (list.length = 0), atOnce)
-  await caught({ a: { b: 1 } }, (value) => value.a.b++, atOnce)
-  await caught<{ a?: number }>({ a: 1 }, (value) => delete value.a, atOnce)
-  await caught({ a: 1 }, (value) => Object.assign(value, { b: 1 }), atOnce)
-  await caught({ a: 1 }, (value) => Object.defineProperty(value, 'c', {}), atOnce)
-  await caught(new Map([['a', [1]]]), (map) => map.get('a')!.push(2), atOnce)
-  await caught(new Map([['a', 1]]), (map) => map.set('b', 2), atTheEnd)
-  await caught({ in: new Set([1]) }, (value) => value.in.delete(1), atTheEnd)
-  await caught(new Date(5), (date) => date.setTime(6), atTheEnd)
-  await caught(Uint8Array.of(1, 2), (bytes) => (bytes[0] = 9), atTheEnd)
-
-  const { turn } = turnsOfWorker()
-  let kept = new Set<string>()
-  await turn(({ state }) => state.set('value', new Set(['a'])))
-  await turn(({ state }) => (kept = state.get('value') as Set<string>))
-  await t.rejects(
-    turn(() => kept.add('b')),
-    atTheEnd,
-    'also of a value of an earlier turn',
+  await check([1, 2], (list) => list.push(3))
+  await check([1, 2], (list) => list.pop())
+  await check([2, 1], (list) => list.sort((a, b) => a - b))
+  await check({ a: { b: 1 } }, (value) => value.a.b++)
+  await check<{ a?: number }>({ a: 1 }, (value) => delete value.a)
+  await check({ a: 1 }, (value) => Object.assign(value, { b: undefined }))
+  await check(new Map([['a', [1]]]), (map) => map.get('a')!.push(2))
+  await check(new Map([['a', 1]]), (map) => map.set('b', 2))
+  await check({ in: new Set([1]) }, (value) => value.in.delete(1))
+  await check(new Date(5), (date) => date.setTime(6))
+  await check(Uint8Array.of(1, 2), (bytes) => (bytes[0] = 9))
+  await check({ in: Float64Array.of(1, 2) }, (value) => (value.in[1] = 9))
+  const shared = { n: 1 }
+  await check(
+    Array.from({ length: 50 }, () => [shared, shared]),
+    (pairs) => pairs[7]![1]!.n++,
   )
 })
 
-t.test('a value in the hands of its author is not frozen', async (t) => {
+t.test('a value stays part of the state after `set`', async (t) => {
+  const { turn, move } = turnsOfWorker()
+  let list: number[] = []
+  await turn(({ state }) => state.set('list', [1]))
+  await turn(({ state }) => {
+    list = state.get('list') as number[]
+    list.push(2)
+    state.set('list', list)
+  })
+  await turn(() => list.push(3))
+  await move()
+  await turn(({ state }) => t.same(state.get('list'), [1, 2, 3]))
+})
+
+t.test('a change in a large value that is read all the time moves with its worker', async (t) => {
+  const { turn, move } = turnsOfWorker()
+  const itemsOf = ({ state }: { state: { get(name: string): unknown } }) =>
+    state.get('items') as { n: number }[]
+  const items = Array.from({ length: 100_000 }, (_, n) => ({ n }))
+  await turn(({ state }) => state.set('items', items))
+  items[0]!.n = -1
+  for (let i = 0; i < 300; i++) await turn((self) => itemsOf(self).length)
+  await turn((self) => itemsOf(self)[5]!.n++)
+  await move()
+  await turn((self) => t.same([itemsOf(self)[0], itemsOf(self)[5]], [{ n: 0 }, { n: 6 }]))
+})
+
+t.test('a value that was passed to `set` is stored as it is at the end of the turn', async (t) => {
   const { turn } = turnsOfWorker()
   const own = [1]
   await turn(({ state }) => state.set('set', new Set('a')))

@@ -66,11 +66,11 @@ for (const interleaving of [false, true]) {
       t.equal(rang.at(-1), 'weak 3600 3')
     })
 
-    await t.test('an alarm that always fails is given up', async (t) => {
+    await t.test('an alarm that always fails is kept', async (t) => {
       const { workers, timer, rang } = setUp(() => Promise.reject(new Error('never')))
       await timer.call.set('broken', 1_000)
       await t.rejects(workers.advance(HOUR_MS), /never/)
-      t.same([rang.length, await timer.call.next('broken')], [11, null])
+      t.same([rang.length, (await timer.call.next('broken')) !== null], [16, true])
     })
 
     await t.test('years pass in one step', async (t) => {

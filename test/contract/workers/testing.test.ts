@@ -320,18 +320,3 @@ t.test('a state of an older version is migrated', async (t) => {
   workers.put('account', 'old', { total: 7 })
   t.equal(await workers.get('account', 'old').call.sum(), 7)
 })
-
-t.test('a value that is changed in place fails its turn', async (t) => {
-  class List extends Worker<{ all: number[] }> {
-    override fetch(): Response {
-      return Response.json(this.state.get('all') ?? null)
-    }
-    add(): void {
-      if (!this.state.has('all')) this.state.set('all', [])
-      else this.state.get('all')?.push(1)
-    }
-  }
-  const list = new TestWorkers({ list: List }).get('list', 'a')
-  await list.call.add()
-  await t.rejects(list.call.add(), { code: 'ARIES_E_WORKER_FAILED' })
-})

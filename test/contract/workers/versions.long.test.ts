@@ -28,7 +28,6 @@ const app = await ScriptedCluster.start(t, {
   env: (id) => ({ CODE: id }),
   workers: { basket: BASKET, bank: BANK, slow: SLOW },
   config: {
-    host: { freezeState: true },
     classes: {
       slow: { requestTimeoutMs: 1_000, pin: 'n2' },
       basket: { stateBytesMax: 2_000 },
@@ -91,12 +90,6 @@ t.test('a turn that exceeds the limit of the database is undone', async (t) => {
   t.equal((await fill()).status, 200)
   t.match(await fill(), { code: 'ARIES_E_STATE_TOO_LARGE', body: /\b200000\b.*sqlBytesMax/ })
   t.same(await worker.run((self) => self.sql`SELECT count(*) n FROM entries`), [{ n: 1 }])
-})
-
-t.test('`host.freezeState` fails a turn that changes a value in place', async (t) => {
-  const worker = baskets.fine
-  await t.rejects(worker.run((self) => (self.state.get('list') as number[]).push(1)))
-  await app.logged(/object is not extensible.*change a copy/)
 })
 
 t.test('a turn that is given up while it migrates never runs, not even in another', async (t) => {

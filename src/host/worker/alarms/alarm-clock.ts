@@ -1,4 +1,5 @@
 /** The alarms of one open worker: a timer for the earliest one, and the turn of each. */
+import { nextTimeMs } from '../../../base/alarm-rule.ts'
 import type { AriesError } from '../../../base/errors.ts'
 import { limitReached } from '../../../base/limits.ts'
 import type { Logger } from '../../../base/log.ts'
@@ -32,6 +33,8 @@ import { isScheduled, withSchedules } from './schedules.ts'
 const RETRIES_MAX = 10
 const BACKOFF_FIRST_MS = 1_000
 const BACKOFF_MAX_MS = 60_000
+/** The pause after the quick retries. `aries status` shows each failure for longer than that. */
+const SLOW_RETRY_MS = 600_000
 /** Delay after a turn that the store or a full disk has undone. These retries are not counted. */
 const TRANSIENT_RETRY_MS = 1_000
 /** An alarm that was overdue by this much when its worker opened may have crashed the previous host. */
@@ -50,6 +53,8 @@ export interface AlarmClockDeps {
   /** Resolves when all turns so far are in the store. Undefined: there is no process that an alarm could crash. */
   readonly durable?: () => Promise<void> | undefined
   readonly interleaves?: boolean | undefined
+  /** See `DROPS_FAILED_ALARMS`. */
+  readonly dropsFailed?: boolean | undefined
   /** The longest time that a timer of `clock` is set for. */
   readonly timerMsMax?: number
 }
@@ -154,13 +159,15 @@ export class AlarmClock {
 
   /** Stores the next attempt as failed before it begins, because nothing can do that after a crash. */
   #countAttempt(): void {
+    /** An alarm that has got the time of its next slow retry, so that it cannot crash one host after the other. */
+    let slow: StoredAlarm | undefined
     const run = (): void => {
       const alarm = this.#uncounted()
       if (!alarm) return
       const state = this.#deps.state()
       const alarms = alarmsIn((name) => state.reserved(name))
       if (alarm.attempts > RETRIES_MAX) {
-        this.#giveUp(alarms, alarm)
+        if (this.#slowDown(alarms, alarm)) slow = alarm
         return
       }
       this.#counted = alarm
@@ -173,21 +180,40 @@ export class AlarmClock {
     // The turn of a relaxed worker succeeds before its commit.
     const succeed = (): void => {
       Promise.resolve(this.#deps.durable?.()).then(
-        () => this.#onEnd(undefined, undefined),
+        () =>
+          slow && !this.#stopped ? this.#ringPostponed(slow) : this.#onEnd(undefined, undefined),
         (error: AriesError) => this.#onEnd(error, undefined),
       )
     }
     this.#offer(alarmMail(this.#deps, this.#onEnd, { run, succeed }))
   }
 
-  #giveUp(alarms: readonly StoredAlarm[], alarm: StoredAlarm): void {
-    const { log, state, clock } = this.#deps
+  #ringPostponed(alarm: StoredAlarm): void {
+    this.ring((alarms) => {
+      const current = alarms.find((one) => isSameAlarm(one, alarm) && one.atMs === alarm.atMs)
+      return current && { ...alarm, payload: current.payload }
+    })
+  }
+
+  /** The quick retries are used up. Returns false if the alarm is given up, or its next time comes before a slow retry. */
+  #slowDown(alarms: readonly StoredAlarm[], alarm: StoredAlarm): boolean {
+    const { log, state, clock, dropsFailed } = this.#deps
+    const nowMs = clock.wallMs()
+    const dueMs = nowMs + SLOW_RETRY_MS
+    const nextMs = alarm.rule && nextTimeMs(alarm.rule, alarm.atMs, nowMs)
+    const isKept = !dropsFailed && (nextMs === null || nextMs > dueMs)
+    const fate = isKept ? `is tried every ${SLOW_RETRY_MS / 60_000} minutes` : 'was given up'
     log.error(
       { worker: this.#worker, alarm: figures(alarm) },
-      'alarm given up: it has failed in all its retries; check the `alarm` method of the worker, and its earlier errors in this log',
+      `alarm ${isKept ? 'keeps failing' : 'given up'}: it has failed in all its quick retries; check the \`alarm\` method of the worker, and its earlier errors in this log`,
     )
-    limitReached('fixed.alarmRetries', 'an alarm failed too often and was given up')
-    saveAlarms(state(), without(alarms, alarm, clock.wallMs()))
+    const which = alarm.name === null ? 'the alarm' : `the alarm "${alarm.name}"`
+    limitReached('fixed.alarmRetries', `${which} of ${this.#worker} keeps failing, and ${fate}`)
+    // The count is stored in one byte.
+    const next = { ...alarm, dueMs, attempts: Math.min(alarm.attempts + 1, EXPIRY - 1) }
+    const kept = alarms.map((one) => (isSameAlarm(one, alarm) ? next : one))
+    saveAlarms(state(), isKept ? kept : without(alarms, alarm, nowMs))
+    return isKept
   }
 
   #offer(mail: Mail): void {
@@ -217,7 +243,7 @@ export class AlarmClock {
       const { code } = error
       this.#deps.log.warn(
         { worker: this.#worker, alarm: figures(alarm), code },
-        `alarm failed: the \`alarm\` method threw an error or timed out; an alarm is retried up to ${RETRIES_MAX} times`,
+        'alarm failed: the `alarm` method threw an error or timed out',
       )
       this.#offer(alarmMail(this.#deps, this.#onEnd, { run: () => this.#postpone(alarm) }))
     } else if (error) this.#armAfter(backoffMs(this.#startFailures++))
@@ -236,7 +262,7 @@ export class AlarmClock {
     const current = alarms.find((one) => isSameAlarm(one, failed))
     if (current?.dueMs !== dueMs) return
     if (attempts >= RETRIES_MAX) {
-      this.#giveUp(alarms, current)
+      this.#slowDown(alarms, { ...current, attempts })
       return
     }
     const next = { ...current, dueMs: nowMs + backoffMs(attempts), attempts: attempts + 1 }
