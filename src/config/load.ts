@@ -12,6 +12,7 @@ import { currentEnvironment, environmentFile } from './environment.ts'
 import { foreignValueWarnings } from './foreign-values.ts'
 import { validate } from './issues.ts'
 import { memberFiles, resolveKeys } from './keys.ts'
+import { withLinkedFolders } from './linked-folders.ts'
 import { checkDoubles, type Listen, listenerListens } from './listens.ts'
 import { checkMap, presetOf } from './map.ts'
 import { checkNodeHoles } from './node-holes.ts'
@@ -161,6 +162,8 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
     const message = `has more than ${UPSTREAMS_MAX} upstreams; divide them among several fronts`
     problems.addAt(configFile, undefined, message)
   }
+  const commands =
+    parsed && map && withLinkedFolders(document, backends.commands, parsed.push.linkedFolders, map)
   if (
     problems.count > 0 ||
     parsed === undefined ||
@@ -210,7 +213,7 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
     },
     ...(project && { project }),
     tasks: routes.tasks,
-    ...(backends.commands.size > 0 && { commands: backends.commands }),
+    ...(commands && commands.size > 0 && { commands }),
     schedules: resolveSchedules(parsed.schedules, folder),
     classes: resolveClasses(
       routes.classes,

@@ -122,6 +122,7 @@ export const EXAMPLES: Readonly<Record<string, string>> = {
   move: 'move: { turnBudgetMs: 5s }',
   deploy: 'deploy: { trialMs: 1m }',
   push: 'push: { before: prisma migrate deploy, check: npm run smoke, linkedFolders: [uploads] }',
+  'push.linkedFolders[]': 'push: { linkedFolders: [{ path: uploads, kind: shared }] }',
   releases: 'releases: { folder: /var/lib/aries }',
   placement: 'placement: { hysteresis: 0.1 }',
   jobs: 'jobs: { folders: [../workers], environment: [DATABASE_URL] }',

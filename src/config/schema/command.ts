@@ -70,9 +70,9 @@ export const commandSchema = z.strictObject({
     .describe('Time in milliseconds after `stopSignal` at which the processes are killed.'),
   lifecycle: z
     .enum(['start-first', 'stop-first'])
-    .default('start-first')
+    .optional()
     .describe(
-      '`start-first`: a new copy starts while the old copy serves. `stop-first`: all processes of the old copy have ended before the new copy starts, and requests wait meanwhile. A program with local files needs `stop-first`, and `pin` with one node.',
+      '`start-first`: a new copy starts while the old copy serves. `stop-first`: all processes of the old copy have ended before the new copy starts, and requests wait meanwhile. Default: `stop-first` if the command has one copy in the cluster and `push.linkedFolders` has more than caches, otherwise `start-first`.',
     ),
 })
 

@@ -7,13 +7,15 @@ import { ms, quantity, text } from './values.ts'
 const LINKED_FOLDERS_MAX = 32
 const DAYS_30_MS = 30 * 86_400_000
 
+export type LinkedFolder = string | { readonly path: string; readonly kind: 'cache' | 'shared' }
+
 /** Without `./` and the slash at its end. */
-function linkedPathOf(written: string): string {
-  return posix.normalize(written).replace(/\/$/, '')
+export function linkedPathOf(written: LinkedFolder): string {
+  return posix.normalize(typeof written === 'string' ? written : written.path).replace(/\/$/, '')
 }
 
 /** Each folder once, and none that lies in another. */
-export function linkedPathsOf(written: readonly string[]): string[] {
+export function linkedPathsOf(written: readonly LinkedFolder[]): string[] {
   const paths = [...new Set(written.map(linkedPathOf))].sort()
   return paths.filter((path) => !paths.some((other) => path.startsWith(`${other}/`)))
 }
@@ -27,6 +29,15 @@ const linkedFolder = text
     (path) => linkedPathOf(path).split('/')[0] !== 'releases',
     'cannot be in `releases/`, where the machines keep their releases; choose another name',
   )
+
+const markedFolder = z.strictObject({
+  path: linkedFolder.describe('The folder, relative to the top of the project.'),
+  kind: z
+    .enum(['cache', 'shared'])
+    .describe(
+      '`cache`: the files may differ among machines, and two copies of a command may write there at once. `shared`: all machines mount the same folder there.',
+    ),
+})
 
 export const pushSchema = z
   .strictObject({
@@ -49,11 +60,11 @@ export const pushSchema = z
         'Time in milliseconds after which a run of `check` is killed, and counts as failed.',
       ),
     linkedFolders: z
-      .array(linkedFolder)
+      .array(z.union([linkedFolder, markedFolder]))
       .max(LINKED_FOLDERS_MAX)
       .default([])
       .describe(
-        'Folders that the code writes to, relative to the top of the project, such as `uploads`. They never travel. Each machine keeps its own in `releases.folder`, and every release links to them.',
+        'Folders that the code writes to, relative to the top of the project, such as `uploads`. They never travel. Each machine keeps its own in `releases.folder`, and every release links to them. If a command has copies on several machines, each folder needs a `kind`, except for known caches such as `.next/cache`.',
       ),
     nodeEnv: text
       .default('production')

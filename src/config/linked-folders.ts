@@ -1,0 +1,67 @@
+/** What the linked folders of a project mean for its commands. Each machine has its own folders, which outlive a copy. */
+import { isLoopback, plainHost } from '../base/address.ts'
+import type { ConfigDocument } from './document.ts'
+import type { CommandConfig } from './schema/command.ts'
+import { type LinkedFolder, linkedPathOf } from './schema/push.ts'
+import type { ClusterMap } from './schema.ts'
+
+/** Frameworks and tools make the files in these folders again when they are missing. */
+const KNOWN_CACHES =
+  /(?:^|\/)(?:\.next\/cache|\.cache|__pycache__|tmp\/cache|var\/cache|bootstrap\/cache)(?:\/|$)/
+
+interface Places {
+  readonly nodes: readonly { readonly id: string; readonly host: string }[]
+  /** Set if further nodes may join. */
+  readonly join?: unknown
+}
+
+export interface LinkedVerdict {
+  /** The default. Two copies must not write to the files of a program that expects to be alone. */
+  readonly lifecycle: 'start-first' | 'stop-first'
+  /** The indexes of the folders in which copies on different machines would find different data. */
+  readonly divided: readonly number[]
+}
+
+/** Pure. */
+export function judgeLinkedFolders(
+  folders: readonly LinkedFolder[],
+  { pin, copies }: Pick<CommandConfig, 'pin' | 'copies'>,
+  { nodes, join }: Places,
+): LinkedVerdict {
+  const kinds = folders.map((each) => {
+    if (typeof each !== 'string') return each.kind
+    return KNOWN_CACHES.test(linkedPathOf(each)) ? 'cache' : 'data'
+  })
+  const machineOf = (id: string): string => {
+    const host = nodes.find((node) => node.id === id)?.host ?? id
+    return isLoopback(host) ? 'loopback' : plainHost(host)
+  }
+  const ids = new Set(pin ?? nodes.map(({ id }) => id))
+  const mayGrow = pin === undefined && join !== undefined
+  const isAlone = !mayGrow && ids.size === 1 && copies === 1
+  const isSpread = mayGrow || new Set([...ids].map(machineOf)).size > 1
+  return {
+    lifecycle: isAlone && kinds.some((kind) => kind !== 'cache') ? 'stop-first' : 'start-first',
+    divided: kinds.flatMap((kind, i) => (isSpread && kind === 'data' ? i : [])),
+  }
+}
+
+/** Gives each command without a `lifecycle` its default, and reports the folders that its copies would not share. */
+export function withLinkedFolders(
+  document: ConfigDocument,
+  commands: ReadonlyMap<string, CommandConfig>,
+  folders: readonly LinkedFolder[],
+  map: ClusterMap,
+): Map<string, CommandConfig> {
+  return new Map(
+    Array.from(commands, ([name, command]) => {
+      const { lifecycle, divided } = judgeLinkedFolders(folders, command, map)
+      for (const i of divided) {
+        const path = linkedPathOf(folders[i]!)
+        const words = `each machine has its own ${path}, so the copies of the command ${name} would find different files there; give the command one node with \`pin\` in a named backend, or write \`{ path: ${path}, kind: shared }\` if all machines mount the same folder there, or \`kind: cache\` if their files may differ`
+        document.addUnlessStored(['push', 'linkedFolders', i], words)
+      }
+      return [name, { ...command, lifecycle: command.lifecycle ?? lifecycle }]
+    }),
+  )
+}
