@@ -94,7 +94,7 @@ async function post(
 
 function agentOf(terms: AdminTerms, connectTimeoutMs: number): InstanceType<typeof Agent> {
   return new Agent({
-    connect: adminConnector(() => terms, connectTimeoutMs),
+    connect: adminConnector(() => terms, connectTimeoutMs, { isLoopbackPlain: true }),
     allowH2: false,
     maxResponseSize: ANSWER_BYTES_MAX,
   })

@@ -5,15 +5,16 @@ import { isIP } from 'node:net'
 import { isLoopback } from '../base/address.ts'
 import { AriesError } from '../base/errors.ts'
 import { adminTokens, matchesInConstantTime, withSpellings } from '../base/keys.ts'
-import type { Logger } from '../base/log.ts'
+import { DEV } from '../config/running.ts'
 import type { Config } from '../config/schema.ts'
-import { canBeRead, plainRefused } from '../net/member-tls.ts'
+import { isOfOtherUser, otherUserRefused } from '../net/local-user.ts'
+import { canBeRead } from '../net/member-tls.ts'
 import { HEADER } from '../wire/headers.ts'
 import type { Operation } from './operation.ts'
 
 interface GuardInit {
   readonly terms: () => Pick<Config, 'admin' | 'encryption'>
-  /** Keys of the cluster. None: only the password protects the API. */
+  /** Keys of the cluster. None: the API belongs to the user of the member. */
   readonly keys: () => readonly string[]
   readonly isMember: (host: string) => boolean
 }
@@ -21,25 +22,23 @@ interface GuardInit {
 type GuardedRequest = Pick<IncomingMessage, 'headers' | 'httpVersion' | 'socket'>
 
 export class Guard {
-  readonly #log: Logger
   readonly #init: GuardInit
-  #hasWarned = false
 
-  constructor(deps: { readonly log: Logger }, init: GuardInit) {
-    this.#log = deps.log
+  constructor(init: GuardInit) {
     this.#init = init
   }
 
   /** Throws `ARIES_E_UNAUTHORIZED` when the request is not allowed, and sets the challenge header on `response`. */
   admit(operation: Operation, request: GuardedRequest, response: ServerResponse): void {
-    const mustEncrypt = this.#init.terms().encryption === 'required' && !this.#isForAll(operation)
-    if (mustEncrypt && canBeRead(request.socket)) throw plainRefused()
     if (isAboutReleases(operation) && canBeRead(request.socket)) {
       throw new AriesError(
         'ARIES_E_UNAUTHORIZED',
         'releases need TLS between machines, and this request came over a connection without TLS; use `aries push`, `aries rollback` or `aries releases`, which connect with TLS',
       )
     }
+    const mustEncrypt = this.#init.terms().encryption !== 'preferred' && !this.#isForAll(operation)
+    if (mustEncrypt && canBeRead(request.socket))
+      throw new AriesError('ARIES_E_UNAUTHORIZED', PLAIN_REFUSED)
     const isAuthenticated = this.#hasKey(request) || this.#hasPassword(operation, request)
     const why = refusalOfPage(request, isAuthenticated || this.#hasTrustedHost(request))
     if (why !== undefined) {
@@ -53,7 +52,11 @@ export class Guard {
       'www-authenticate',
       canLogIn ? [PASSWORD_CHALLENGE, KEY_CHALLENGE] : KEY_CHALLENGE,
     )
-    throw new AriesError('ARIES_E_UNAUTHORIZED', wordsFor(operation))
+    if (this.#init.keys().length > 0 || isAboutReleases(operation))
+      throw new AriesError('ARIES_E_UNAUTHORIZED', wordsFor(operation))
+    throw isDirect(request) && this.#init.terms().admin.loopback !== false
+      ? otherUserRefused()
+      : new AriesError('ARIES_E_UNAUTHORIZED', LOGIN_NEEDED)
   }
 
   /** Whether a request that was admitted may also use `operation`. */
@@ -90,16 +93,15 @@ export class Guard {
   #isOpen(operation: Operation, request: GuardedRequest): boolean {
     const { password, loopback } = this.#init.terms().admin
     if (this.#isForAll(operation)) return true
-    if (isAboutReleases(operation)) return false
+    if (isAboutReleases(operation) || !isDirect(request)) return false
     const hasKey = this.#init.keys().length > 0
-    // Jobs run code and their output may be secret: they need the key, even from loopback.
-    if (isAboutJobs(operation) && hasKey) return false
-    const isForwarded = isByProxy(request)
-    if (!hasKey && password === '') {
-      if (isForwarded) this.#warn()
-      return true
-    }
-    return loopback && !isForwarded && isLocal(request.socket.remoteAddress)
+    if (loopback === false && (hasKey || password !== '')) return false
+    if (isForPassword(operation)) return true
+    // Jobs run code, so no setting lets them do without the key.
+    if (hasKey && isAboutJobs(operation)) return false
+    if (loopback === true) return true
+    // The key of `aries dev` may come from a file `.env`, which neither a browser nor a command reads.
+    return (!hasKey || process.env[DEV] === '1') && !isOfOtherUser(request.socket)
   }
 
   /** Whether `Host` is a name that a third party cannot resolve to this machine (DNS rebinding). */
@@ -109,15 +111,12 @@ export class Guard {
     const host = hostOf(headers.host)
     return isIP(host) !== 0 || host === 'localhost' || this.#init.isMember(host)
   }
-
-  #warn(): void {
-    if (this.#hasWarned) return
-    this.#hasWarned = true
-    this.#log.warn(
-      'a proxy forwards requests to the admin port, so every client of that proxy can use the admin API without a login; set a `key` or `admin.password`',
-    )
-  }
 }
+
+const PLAIN_REFUSED =
+  'this member refuses plain connections from other machines, which would show a password or token to the network; `aries` encrypts with the cluster key, and browsers need `admin.tls` and https; `encryption: preferred` allows plain connections'
+const LOGIN_NEEDED =
+  'this member has no cluster key, and this request needs a login, as does each one that comes through a proxy; `admin.password` gives read access, and a `key` all access'
 
 const KEY_CHALLENGE = 'Bearer realm="Aries"'
 const PASSWORD_CHALLENGE = 'Basic realm="Aries", charset="UTF-8"'
@@ -150,7 +149,13 @@ function isForPassword(operation: Operation): boolean {
   return operation.http.startsWith('GET ') && !operation.isPrivate && !isAboutJobs(operation)
 }
 
-const FORWARDED = /^(?:forwarded|via|x-forwarded(?:-.+)?|x-real-ip|x-client-ip|x-original-.+)$/
+const FORWARDED =
+  /^(?:forwarded|via|cdn-loop|x-forwarded(?:-.+)?|x-real-ip|.+-(?:client|connecting)-ip|x-(?:original|envoy)-.+)$/
+
+/** Whether the client itself runs on this machine, as far as the request tells. */
+function isDirect(request: GuardedRequest): boolean {
+  return isLocal(request.socket.remoteAddress) && !isByProxy(request)
+}
 
 /** Whether a proxy on this machine forwarded the request. The remote address is then the proxy's own. */
 function isByProxy({ headers, httpVersion }: GuardedRequest): boolean {

@@ -49,7 +49,7 @@ export class AdminServer {
     const { keys, terms, view, log } = deps
     this.#view = view
     this.#log = log
-    this.#guard = new Guard(deps, {
+    this.#guard = new Guard({
       terms,
       keys: () => keys.keys,
       isMember: (host) => view.cluster().members.some((member) => member.host === host),

@@ -56,6 +56,8 @@ export interface MemberCredentials {
   readonly tlsKeys: readonly TlsKey[]
   /** Other machines must encrypt. */
   readonly requiresTls: boolean
+  /** There is no key, so only root and the user of the member may connect. */
+  readonly requiresOwnUser?: boolean
 }
 
 export const NO_TOKENS: MemberCredentials = {
@@ -67,13 +69,15 @@ export const NO_TOKENS: MemberCredentials = {
 export function credentialsFor({
   keys,
   encryption,
+  admin,
 }: {
   readonly keys: readonly string[]
-  readonly encryption?: 'preferred' | 'required'
+  readonly encryption?: 'preferred' | 'required' | undefined
+  readonly admin?: { readonly loopback?: boolean | undefined }
 }): MemberCredentials {
-  if (keys.length === 0) return NO_TOKENS
+  if (keys.length === 0) return { ...NO_TOKENS, requiresOwnUser: admin?.loopback !== true }
   const accepted = withSpellings(keys)
-  const requiresTls = encryption === 'required'
+  const requiresTls = encryption !== 'preferred'
   return { tokens: dataTokens(accepted), tlsKeys: tlsKeysOf(accepted), requiresTls }
 }
 
@@ -116,6 +120,10 @@ export class Tokens {
 
   get requiresTls(): boolean {
     return this.#set.requiresTls
+  }
+
+  get requiresOwnUser(): boolean {
+    return this.#set.requiresOwnUser === true
   }
 
   accept(token: string | undefined): boolean {

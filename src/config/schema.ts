@@ -57,9 +57,9 @@ export const configSchema = z
     certificate: certificateSchema.optional(),
     encryption: z
       .enum(['preferred', 'required'])
-      .default('preferred')
+      .optional()
       .describe(
-        'Encryption of connections between members on different machines, by the cluster key. `preferred`: members encrypt the connections that they open. `required`: they also refuse plain connections from other machines.',
+        'Encryption of connections between members on different machines, by the cluster key. `required`: members refuse plain connections from other machines, and encrypt the private keys of ACME in the store. `preferred`: they only encrypt the connections that they open. Default: `required`.',
       ),
     store: z
       .string()
@@ -243,6 +243,8 @@ export interface Config
   readonly map: ClusterMap
   /** The cluster keys. The first is used, all are accepted. Empty: messages are not encrypted. */
   readonly keys: readonly string[]
+  /** The members have made `keys`, and lose them when all stop. */
+  readonly areKeysOnlyInMemory?: boolean
   /** Absolute path of `keyFile`. Undefined: the keys are in the configuration. */
   readonly keyFile: string | undefined
   /** See `secretVariablesOf`. */

@@ -1,15 +1,15 @@
 /** What fronts and nodes have in common. A `Front` or a `Node` is built on it. */
 import type { NodeCalls } from '../admin/operations.ts'
 import { isLoopback } from '../base/address.ts'
-import { credentialsFor, Tokens } from '../base/keys.ts'
+import { credentialsFor, type MemberCredentials, Tokens } from '../base/keys.ts'
 import type { Logger } from '../base/log.ts'
 import { VERSION } from '../base/version.ts'
-import type { World } from '../base/world.ts'
+import type { TimerHandle, World } from '../base/world.ts'
 import { KeyRing } from '../config/key-ring.ts'
 import { restartNote } from '../config/restart.ts'
 import type { Config, FrontEntry, NodeEntry } from '../config/schema.ts'
 import { gossipNotes } from '../gossip/notes.ts'
-import type { GossipDriver, Release } from '../gossip/types.ts'
+import type { GossipDriver, MemberMeta, Release } from '../gossip/types.ts'
 import type { ClusterKeys } from '../wire/keys/cluster-keys.ts'
 import { Peers } from '../wire/peers.ts'
 import type { NodeStatusInfo } from '../wire/rpc.ts'
@@ -25,6 +25,9 @@ export type Role = 'front' | 'node'
 type Notes = readonly (string | false | undefined)[]
 
 /** What only a front or only a node knows of its status. */
+/** Time in which gossip has told all members that a node serves. */
+const ANNOUNCEMENT_MS = 10_000
+
 type OwnStatus = Pick<
   NodeStatusInfo,
   | 'ready'
@@ -82,6 +85,10 @@ export class Member<Driver extends GossipDriver = GossipDriver> {
   #keys: readonly string[]
   #code: Omit<Release, 'config'> = {}
 
+  /** See `announcePorts`. */
+  #toleratesPlain = true
+  #plainTimer: TimerHandle | undefined
+
   /** Nothing runs yet. `joining`: the addresses of a member that the map does not declare. */
   constructor(
     deps: { gossip: Driver; clusterKeys?: ClusterKeys; log: Logger; world: World },
@@ -100,7 +107,7 @@ export class Member<Driver extends GossipDriver = GossipDriver> {
     this.started = config
     this.#startedMs = world.clock.nowMs()
     this.#keys = config.keys
-    this.tokens = new Tokens(credentialsFor(config))
+    this.tokens = new Tokens(this.#credentials())
     this.differences = new ReleaseDifferences({ membership: gossip, clock: world.clock })
     gossip.onChange(() => this.differences.update())
     this.announce()
@@ -143,6 +150,25 @@ export class Member<Driver extends GossipDriver = GossipDriver> {
       this.announce()
     }
     return this.keyRing.setConfig(changed)
+  }
+
+  /**
+   * Tells the other members where a node serves. A running member of 0.9.0 speaks plainly while it knows no node with
+   * hosts, as when the only node restarts. So without `encryption`, a node accepts that until the others know of its hosts.
+   */
+  announcePorts(ports: Pick<MemberMeta, 'poolPort' | 'hostPorts'>): void {
+    const tolerate = (toleratesPlain: boolean): void => {
+      this.#toleratesPlain = toleratesPlain
+      void this.#renewTokens()
+    }
+    if (ports.hostPorts.length > 0) {
+      this.#plainTimer ??= this.#world.clock.after(ANNOUNCEMENT_MS, () => tolerate(false))
+    } else {
+      this.#plainTimer?.cancel()
+      this.#plainTimer = undefined
+      tolerate(true)
+    }
+    this.gossip.setMeta(ports)
   }
 
   /** Tells the other members what this one runs. `code`: what a node says of its code, if that has changed. */
@@ -201,7 +227,12 @@ export class Member<Driver extends GossipDriver = GossipDriver> {
   }
 
   async #renewTokens(): Promise<void> {
-    const terms = { keys: this.#keys, encryption: this.config.encryption }
-    if (this.tokens.set(credentialsFor(terms))) await this.onTokens()
+    if (this.tokens.set(this.#credentials())) await this.onTokens()
+  }
+
+  #credentials(): MemberCredentials {
+    const isTolerant = this.role === 'node' && this.#toleratesPlain
+    const { admin, encryption = isTolerant ? 'preferred' : 'required' } = this.config
+    return credentialsFor({ keys: this.#keys, encryption, admin })
   }
 }

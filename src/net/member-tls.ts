@@ -77,7 +77,7 @@ export function canBeRead(
 }
 
 export function plainRefused(): AriesError {
-  const why = 'this member refuses plain connections from other machines (`encryption: required`)'
+  const why = 'this member refuses plain connections from other machines'
   return new AriesError('ARIES_E_UNAUTHORIZED', why)
 }
 

@@ -167,7 +167,7 @@ export function nodeParts(
       isDev: init.isDev,
     },
     {
-      changed: () => gossip.setMeta(children.ports),
+      changed: () => member.announcePorts(children.ports),
       down: (host, _how, ranMs) => {
         if (host.crashed) sickLeave.excuse()
         tracker.onHostEnded(host, ranMs)

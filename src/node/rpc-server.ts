@@ -8,6 +8,7 @@ import type { Tokens } from '../base/keys.ts'
 import { closeNow, listenOn } from '../base/listen.ts'
 import type { Logger } from '../base/log.ts'
 import { createServer } from '../base/node-http.ts'
+import { isOfOtherUser, otherUserRefused } from '../net/local-user.ts'
 import { acceptTls, canBeRead, plainRefused, type TlsAcceptor } from '../net/member-tls.ts'
 import { resetWhenStuck } from '../net/stuck-path.ts'
 import { HEADER, LINK_PROTOCOL, type OwnerAddress } from '../wire/headers.ts'
@@ -86,7 +87,8 @@ export class RpcServer {
     // A running member of 0.9.0 speaks plainly until it has heard a node. Such connections are not kept.
     if (isPlain(request) && this.#tokens.tlsKey !== undefined) response.shouldKeepAlive = false
     try {
-      this.#authorize(request)
+      const refusal = this.#refusalOf(request)
+      if (refusal) throw refusal
       const file = FILE.exec(request.url ?? '')
       if (file) await this.#file(file, request, response)
       else if (request.url === OWNERS_PATH) await this.#answerOwners(request, response)
@@ -110,7 +112,7 @@ export class RpcServer {
   ): void {
     socket.on('error', () => socket.destroy())
     const isLink = request.headers.upgrade === LINK_PROTOCOL
-    if (!isLink || !this.#tokens.accept(request.headers[HEADER.auth]?.toString())) {
+    if (!isLink || this.#refusalOf(request)) {
       socket.end(`HTTP/1.1 ${isLink ? 401 : 400} Refused\r\nConnection: close\r\n\r\n`)
       return
     }
@@ -132,10 +134,13 @@ export class RpcServer {
     return error
   }
 
-  #authorize(request: IncomingMessage): void {
-    if (this.#tokens.requiresTls && isPlain(request)) throw plainRefused()
-    if (this.#tokens.accept(request.headers[HEADER.auth]?.toString())) return
-    throw new AriesError('ARIES_E_UNAUTHORIZED', 'the caller did not send the cluster key')
+  #refusalOf(request: IncomingMessage): AriesError | undefined {
+    const tokens = this.#tokens
+    // A member of 0.9.0 joins before it has heard a node, and so without TLS.
+    if (tokens.requiresTls && isPlain(request) && request.url !== '/rpc/join') return plainRefused()
+    if (tokens.requiresOwnUser && isOfOtherUser(request.socket)) return otherUserRefused()
+    if (tokens.accept(request.headers[HEADER.auth]?.toString())) return undefined
+    return new AriesError('ARIES_E_UNAUTHORIZED', 'the caller did not send the cluster key')
   }
 
   async #file(

@@ -12,16 +12,19 @@ export type AdminTerms = Pick<Config, 'keys'>
 export const UNKNOWN_KEY = 'ERR_SSL_SSL/TLS_ALERT_HANDSHAKE_FAILURE'
 
 /**
- * Opens the connections of undici to admin ports. Those to other machines are encrypted with the first of the keys that
- * the server has.
+ * Opens the connections of undici to admin ports, encrypted with the first of the keys that the server has. So a server
+ * without the key gets no token, even on this machine. `isLoopbackPlain`: for a port at which gossip has seen a member.
  */
 export function adminConnector(
   terms: () => AdminTerms | Promise<AdminTerms>,
   timeoutMs: number,
+  { isLoopbackPlain = false } = {},
 ): buildConnector.connector {
   return ({ hostname: host, port }, callback) => {
-    const open = async (): Promise<Socket> =>
-      openTo({ host, port: Number(port || 80) }, await terms(), AbortSignal.timeout(timeoutMs))
+    const open = async (): Promise<Socket> => {
+      const keys = isLoopbackPlain && isLoopback(host) ? [] : (await terms()).keys
+      return openTo({ host, port: Number(port || 80) }, keys, AbortSignal.timeout(timeoutMs))
+    }
     // undici's callback runs outside the promise, so that what it throws is not taken for a failed connection.
     open().then(
       (socket) => process.nextTick(callback, null, socket),
@@ -30,8 +33,8 @@ export function adminConnector(
   }
 }
 
-async function openTo(to: Address, { keys }: AdminTerms, signal: AbortSignal): Promise<Socket> {
-  const tlsKeys = isLoopback(to.host) ? [] : tlsKeysOf(keys)
+async function openTo(to: Address, keys: readonly string[], signal: AbortSignal): Promise<Socket> {
+  const tlsKeys = tlsKeysOf(keys)
   for (const [i, key] of tlsKeys.entries()) {
     const socket = connectSecurely(to, key)
     try {

@@ -3,6 +3,7 @@ import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
 import { closeSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { readAdmin } from '../helpers/admin.ts'
 import { aries, inheritedEnv, MAIN, type Outcome } from '../helpers/aries.ts'
 import { type Heuristics, PATIENT, withHeuristics } from '../helpers/cluster.ts'
 import { exitOf, signalTree } from '../helpers/exit.ts'
@@ -23,7 +24,6 @@ export const PORTS = {
   upstream: 9100,
   fronts: 7600,
 }
-const PASSWORD = 'the password of the page'
 
 /** The reason to skip a test of virtual IPs, or false. Call it after `inOwnNetwork`. */
 export function whyNoVirtualIps(): string | false {
@@ -145,7 +145,6 @@ export class Rig {
       ...times,
       key: KEY,
       store: `sqlite:${join(this.folder, 'aries.db')}`,
-      admin: { password: PASSWORD },
       host: { ...times.host, spare: false, sleepAfterMs: 500 },
       pool: { threads: 1 },
       ...withHeuristics(heuristics, config),
@@ -252,11 +251,8 @@ export class Rig {
   }
 
   async read(id: string, path: string): Promise<string> {
-    const response = await fetch(`http://${this.hostOf(id)}:${adminPortOf(id)}${path}`, {
-      headers: { authorization: `Basic ${btoa(`:${PASSWORD}`)}` },
-      signal: AbortSignal.timeout(10_000),
-    })
-    return response.text()
+    const url = `http://${this.hostOf(id)}:${adminPortOf(id)}${path}`
+    return (await readAdmin(url, { key: KEY, signal: AbortSignal.timeout(10_000) })).text
   }
 
   async status(id: string): Promise<FrontStatus> {

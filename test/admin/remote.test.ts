@@ -6,7 +6,6 @@ import t, { type Test } from 'tap'
 import { Guard } from '../../src/admin/guard.ts'
 import { OPERATIONS, type OperationName } from '../../src/admin/operations.ts'
 import { adminTokens, tlsKeysOf } from '../../src/base/keys.ts'
-import { createLogger } from '../../src/base/log.ts'
 import { AdminClient } from '../../src/cli/admin/client.ts'
 import { adminSchema } from '../../src/config/schema/members.ts'
 import type { Config } from '../../src/config/schema.ts'
@@ -27,20 +26,16 @@ interface Asks {
 
 /** The challenges to somebody who is refused; undefined: the request is let in. */
 function refusal(name: OperationName, asks: Asks): string[] | undefined {
-  const { from = '10.0.0.9', encryption = 'preferred' } = asks
-  const logger = createLogger({ role: 'cli', id: 'test' }, 'silent')
+  const { from = '10.0.0.9', encryption, encrypted = true } = asks
   const terms = { admin: { ...adminSchema.parse(undefined), ...asks.terms }, encryption }
-  const guard = new Guard(
-    { log: logger },
-    { terms: () => terms, keys: () => [KEY], isMember: () => false },
-  )
+  const guard = new Guard({ terms: () => terms, keys: () => [KEY], isMember: () => false })
   const challenges: string[] = []
   const response = {
     setHeader: (name: string, value: string | string[]) =>
       challenges.push(`${name}: ${[value].flat().map((each) => each.split(' ')[0])}`),
   } as unknown as ServerResponse
   const headers = { host: '127.0.0.1:7300', ...asks.headers }
-  const socket = { remoteAddress: from, ...(asks.encrypted && { encrypted: true }) } as never
+  const socket = { remoteAddress: from, ...(encrypted && { encrypted }) } as never
   try {
     guard.admit(OPERATIONS[name], { headers, httpVersion: '1.1', socket }, response)
     return undefined
@@ -57,20 +52,22 @@ t.test('with a key, other machines show its token', async (t) => {
     t.strictSame(refusal(name, {}), BY_KEY, name)
     t.notOk(refusal(name, { headers: SHOWN }))
     for (const from of ['127.0.0.1', '127.8.0.1', '::1', '::ffff:127.0.0.1']) {
-      t.notOk(refusal(name, { from }), from)
+      const isList = name !== 'checkpoint' && name !== 'drain'
+      t.strictSame(refusal(name, { from }), isList ? undefined : BY_KEY, from)
     }
   }
   t.strictSame(refusal('jobs', { from: '127.0.0.1' }), BY_KEY, 'jobs ask it of all')
 })
 
-t.test('if encryption is required, others may only use the public API without TLS', async (t) => {
-  const encryption = 'required'
+t.test('others may only use the public API without TLS', async (t) => {
+  const encrypted = false
   const headers = { authorization: `Bearer ${adminTokens([KEY])[0]}` }
-  t.ok(refusal('cluster', { headers, encryption }))
-  t.equal(refusal('cluster', { headers, encryption, encrypted: true }), undefined)
-  t.equal(refusal('cluster', { encryption, from: '127.0.0.1' }), undefined)
-  t.equal(refusal('metrics', { encryption }), undefined)
-  t.ok(refusal('metrics', { encryption, terms: { open: [] } }))
+  t.ok(refusal('cluster', { headers, encrypted }))
+  t.equal(refusal('cluster', { headers }), undefined)
+  t.equal(refusal('cluster', { headers, encrypted, encryption: 'preferred' }), undefined)
+  t.equal(refusal('cluster', { encrypted, from: '127.0.0.1' }), undefined)
+  t.equal(refusal('metrics', { encrypted }), undefined)
+  t.ok(refusal('metrics', { encrypted, terms: { open: [] } }))
 })
 
 /** Reaches this machine, but is no loopback address. */
@@ -93,12 +90,12 @@ async function start(t: Test, keys?: readonly string[]) {
   return { ask, asked }
 }
 
-t.test('commands encrypt calls to other machines, with any accepted key', async (t) => {
+t.test('commands encrypt their calls, with any accepted key', async (t) => {
   const { ask, asked } = await start(t, ['new', 'old'])
   await ask({ keys: ['old'] })
   await ask({ keys: ['older', 'new'] })
   await ask({ keys: ['old'] }, '127.0.0.1')
-  t.same(asked, ['encrypted', 'encrypted', 'plain'])
+  t.same(asked, ['encrypted', 'encrypted', 'encrypted'])
   await t.rejects(ask({ keys: ['another'] }), { message: /it has another cluster key/ })
 })
 

@@ -33,7 +33,7 @@ async function start(
   const { store, tls, http, acme, keys = [] } = init
   const config = testConfig({
     store: `sqlite:${store}`,
-    ...(keys.length > 0 && { key: keys, encryption: 'required' }),
+    ...(keys.length > 0 && { key: keys }),
     listeners: [{ http: `127.0.0.1:${tls}`, tls: { acme } }, { http: `127.0.0.1:${http}` }],
     routes: [{ path: '/*', respond: { status: 404 } }],
   })

@@ -2,8 +2,8 @@
 import { hkdfSync } from 'node:crypto'
 import { once } from 'node:events'
 import { type IncomingMessage, request } from 'node:http'
-import { json } from 'node:stream/consumers'
-import { connect } from 'node:tls'
+import { text } from 'node:stream/consumers'
+import { connect, type TlsOptions } from 'node:tls'
 
 type Fields = Readonly<Record<string, unknown>>
 
@@ -127,25 +127,44 @@ export function tokenOf(key: string | undefined): Record<string, string> {
   return key === undefined ? {} : { 'aries-auth': derived(key, 'aries admin').toString('hex') }
 }
 
-/** A `GET`, or a `POST` of `body`. `isEncrypted`: by TLS with `key`. */
-export async function askAdmin(
+const CIPHER = 'TLS_AES_128_GCM_SHA256'
+
+/** For a server of `node:https` that stands in for an admin port. */
+export function tlsWithKey(key: string): TlsOptions {
+  const psk = derived(key, 'aries tls')
+  return { ciphers: CIPHER, pskCallback: (_, identity) => (identity === keyId(key) ? psk : null) }
+}
+
+interface AdminQuestion {
+  readonly key?: string | undefined
+  readonly body?: unknown
+  readonly signal?: AbortSignal
+  /** By TLS with `key`. Default: unless the port is at 127.0.0.1. */
+  readonly isEncrypted?: boolean
+}
+
+/** A `GET`, or a `POST` of `body`. */
+export async function readAdmin(
   url: string,
-  {
-    key,
-    isEncrypted,
-    body,
-  }: { key?: string | undefined; isEncrypted?: boolean; body?: unknown } = {},
-): Promise<Answer> {
+  { key, body, signal, isEncrypted = !url.includes('//127.0.0.1:') }: AdminQuestion = {},
+): Promise<{ status: number; text: string }> {
   const { hostname: host, port } = new URL(url)
   const pskCallback = () => ({ psk: derived(key!, 'aries tls'), identity: keyId(key!) })
-  const tls = { host, port: Number(port), ciphers: 'TLS_AES_128_GCM_SHA256', pskCallback }
+  const tls = { host, port: Number(port), ciphers: CIPHER, pskCallback }
   const sent = request(url, {
+    signal,
     method: body === undefined ? 'GET' : 'POST',
     headers: { 'content-type': 'application/json', ...tokenOf(key) },
-    ...(isEncrypted
-      ? { createConnection: () => connect({ ...tls, checkServerIdentity: () => undefined }) }
-      : { agent: false }),
+    ...(key === undefined || !isEncrypted
+      ? { agent: false }
+      : { createConnection: () => connect({ ...tls, checkServerIdentity: () => undefined }) }),
   })
   const [response] = (await once(sent.end(JSON.stringify(body)), 'response')) as [IncomingMessage]
-  return { status: response.statusCode!, body: await json(response) }
+  return { status: response.statusCode!, text: await text(response) }
+}
+
+/** As `readAdmin`, for JSON. */
+export async function askAdmin(url: string, question?: AdminQuestion): Promise<Answer> {
+  const { status, text } = await readAdmin(url, question)
+  return { status, body: JSON.parse(text) }
 }

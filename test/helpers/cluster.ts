@@ -469,8 +469,7 @@ export class TestCluster {
 
   async #ask(path: string, body?: unknown, address = this.adminAddress): Promise<Answer> {
     const [key] = await this.#keys()
-    const isEncrypted = key !== undefined && this.#options.config?.['encryption'] === 'required'
-    return askAdmin(`http://${address}${path}`, { key, isEncrypted, body })
+    return askAdmin(`http://${address}${path}`, { key, body })
   }
 
   async #keys(): Promise<readonly string[]> {

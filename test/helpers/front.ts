@@ -6,6 +6,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import tap from 'tap'
+import { tokenOf } from './admin.ts'
 import { inheritedEnv, MAIN } from './aries.ts'
 import { type Answer, ask, type Question } from './ask.ts'
 import { leash } from './leash.ts'
@@ -82,6 +83,8 @@ export class TestFront {
   #closed: Promise<unknown> = Promise.resolve()
   #members: object = {}
   #epoch = 0
+  /** Of the `key` of its settings. */
+  #token: Record<string, string> = {}
   #isStopping = false
   readonly #ports = new Map<string, number>()
 
@@ -161,6 +164,7 @@ export class TestFront {
   }
 
   async #write(settings: Settings): Promise<Address[]> {
+    this.#token = tokenOf([settings['key']].flat()[0] as string | undefined)
     const addresses: Address[] = []
     const listeners: object[] = []
     const names: string[] = []
@@ -198,14 +202,17 @@ export class TestFront {
 
   /** `GET` on the admin API. */
   async get<T = unknown>(path: string): Promise<T> {
-    const { status, text } = await ask(`http://${this.admin}`, path)
+    const { status, text } = await ask(`http://${this.admin}`, path, { headers: this.#token })
     if (status !== 200) throw new Error(`GET ${path}: ${status} ${text}`)
     return JSON.parse(text) as T
   }
 
   /** `POST` on the admin API. */
   async post(path: string, body: unknown = {}): Promise<{ status: number; body: unknown }> {
-    const question = { headers: { 'content-type': 'application/json' }, body: JSON.stringify(body) }
+    const question = {
+      headers: { 'content-type': 'application/json', ...this.#token },
+      body: JSON.stringify(body),
+    }
     const { status, text } = await ask(`http://${this.admin}`, path, question)
     return { status, body: JSON.parse(text) }
   }

@@ -252,18 +252,15 @@ t.test('makes no key while others may have one', async (t) => {
   t.throws(() => mayCreateKey(answers('refused', 'absent', 'absent'), 4_000))
 })
 
-t.test(
-  'members with a key encrypt, and refuse plain connections if that is required',
-  async (t) => {
-    const keys = ['a key']
-    const preferred = new Tokens(credentialsFor({ keys, encryption: 'preferred' }))
-    t.ok(preferred.tlsKey)
-    t.equal(preferred.requiresTls, false)
-    const required = new Tokens(credentialsFor({ keys, encryption: 'required' }))
-    t.ok(required.tlsKey)
-    t.equal(required.requiresTls, true)
-  },
-)
+t.test('members with a key encrypt, and refuse plain connections by default', async (t) => {
+  const keys = ['a key']
+  const preferred = new Tokens(credentialsFor({ keys, encryption: 'preferred' }))
+  t.ok(preferred.tlsKey)
+  t.equal(preferred.requiresTls, false)
+  const required = new Tokens(credentialsFor({ keys }))
+  t.ok(required.tlsKey)
+  t.equal(required.requiresTls, true)
+})
 
 t.test('without a key nothing is encrypted', async (t) => {
   t.equal(new Tokens(credentialsFor({ keys: [], encryption: 'required' })).tlsKey, undefined)

@@ -12,6 +12,7 @@ import {
 } from '../../admin/operations.ts'
 import { absentFrom, PARTIAL_HEADER, partialWarning } from '../../admin/partial.ts'
 import { adminAddressOf, harmless } from '../../admin/text.ts'
+import { isLoopback, parseAddress } from '../../base/address.ts'
 import { AriesError, fromBody } from '../../base/errors.ts'
 import { parseJson } from '../../base/json.ts'
 import { adminTokens } from '../../base/keys.ts'
@@ -100,6 +101,8 @@ export class AdminClient implements AdminCalls {
   readonly #fileAgent: Agent
   /** Empty if there is no cluster key. */
   #token: string | undefined
+  /** A server on this machine does not have the key, as under `aries dev`. It is asked plainly, and gets no token. */
+  #isKeyRefused = false
 
   readonly #member: string | undefined
 
@@ -108,10 +111,11 @@ export class AdminClient implements AdminCalls {
     address: string,
     keys: KeySource = localKeys(),
     member?: string,
-    connectMs = CONNECT_TIMEOUT_MS,
+    connectMs = isLocal(address) ? READ_TIMEOUT_MS : CONNECT_TIMEOUT_MS,
   ) {
     this.#address = address
-    this.#keys = localOrMemberKeys(address, keys)
+    const source = localOrMemberKeys(address, keys)
+    this.#keys = async () => (this.#isKeyRefused ? { keys: [] } : source())
     this.#member = member
     this.#agent = agentFor(this.#keys, ANSWER_BYTES_MAX, connectMs)
     this.#fileAgent = agentFor(this.#keys, Number.MAX_SAFE_INTEGER, connectMs)
@@ -176,11 +180,12 @@ export class AdminClient implements AdminCalls {
     return response
   }
 
-  async #request({ isFile, ...request }: AdminRequest): Promise<Dispatcher.ResponseData> {
+  async #request({ isFile = false, ...request }: AdminRequest): Promise<Dispatcher.ResponseData> {
+    const token = this.#isKeyRefused ? '' : this.#token
     try {
       const headers = {
         ...(request.headers as Record<string, string> | undefined),
-        ...(this.#token && { [HEADER.auth]: this.#token }),
+        ...(token && { [HEADER.auth]: token }),
         ...(this.#member !== undefined && { [HEADER.member]: this.#member }),
       }
       const agent = isFile ? this.#fileAgent : this.#agent
@@ -190,7 +195,11 @@ export class AdminClient implements AdminCalls {
         headers,
       })
     } catch (error) {
-      return this.#unreachable(error as Error)
+      const hasNoKey = (error as NodeJS.ErrnoException).code?.startsWith('ERR_SSL_')
+      if (!token || !hasNoKey || !isLocal(this.#address) || request.body instanceof Readable)
+        return this.#unreachable(error as Error)
+      this.#isKeyRefused = true
+      return this.#request({ isFile, ...request })
     }
   }
 
@@ -204,12 +213,17 @@ export class AdminClient implements AdminCalls {
     for (const id of headers[PARTIAL_HEADER]?.toString().split(', ') ?? []) this.missing.add(id)
     const value = parseJson(await body.text().catch((error: Error) => this.#unreachable(error)))
     if (statusCode < 300 && value !== undefined) return value as T
-    if (statusCode === 401 && this.#token === '' && fromBody(value)) {
-      const how = 'set ARIES_CLUSTER_KEY, or run the command as a user who can read the key'
-      const message = `this command has no cluster key: ${how}. ${this.#address} says: ${fromBody(value)!.message}`
+    const error = fromBody(value)
+    if (statusCode === 401 && error?.message.includes('this member has no cluster key')) throw error
+    if (statusCode === 401 && error && this.#isKeyRefused) {
+      const message = `${this.#address} has another cluster key than this command, and says: ${error.message}`
       throw new AriesError('ARIES_E_UNAUTHORIZED', message)
     }
-    const error = fromBody(value)
+    if (statusCode === 401 && error && this.#token === '') {
+      const how = 'set ARIES_CLUSTER_KEY, or run the command as a user who can read the key'
+      const message = `this command has no cluster key: ${how}. ${this.#address} says: ${error.message}`
+      throw new AriesError('ARIES_E_UNAUTHORIZED', message)
+    }
     if (error?.code === 'ARIES_E_NO_ENDPOINT') {
       const why = 'a member runs an older release of Aries than this command'
       const todo = 'upgrade all members with `aries restart`, or ask a newer member with --admin'
@@ -227,6 +241,10 @@ export class AdminClient implements AdminCalls {
 
 interface AdminRequest extends Omit<Dispatcher.RequestOptions, 'origin'> {
   readonly isFile?: boolean
+}
+
+function isLocal(address: string): boolean {
+  return isLoopback(parseAddress(address)?.host ?? '')
 }
 
 function agentFor(keys: KeySource, maxResponseSize: number, connectMs: number): Agent {

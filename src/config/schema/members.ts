@@ -82,7 +82,7 @@ export const adminSchema = z
       .regex(/^(?:|.{8,200})$/, 'must have 8 to 200 characters')
       .default('')
       .describe(
-        'Password for read access from other machines, such as browsers and dashboards: HTTP Basic with any user name. It gives access to the status page and its tables, but not to worker state or jobs, and allows no changes. Empty: no password access.',
+        'Password for read access from other machines, which need `tls`, or through a proxy: HTTP Basic with any user name. It gives access to the status page and its tables, but not to worker state or jobs, and allows no changes. Empty: no password access.',
       ),
     open: z
       .array(z.enum(OPEN_PATHS))
@@ -96,14 +96,14 @@ export const adminSchema = z
       ),
     loopback: z
       .boolean()
-      .default(true)
+      .optional()
       .describe(
-        'Requests from this machine over a loopback address need no key or password, except for jobs and releases. Set `false` on a machine with other users, or with a local proxy whose requests cannot be recognized by a header such as `X-Forwarded-For`.',
+        'What requests from this machine over a loopback address may do without a login. Absent: they read the page and the lists; state, output and changes need the key, or without a key root or the user of the member. `true`: every user of the machine reads and changes all state. `false`: the page and the lists need the key or the password, too, if one is set.',
       ),
   })
   .prefault({})
   .describe(
-    'Access to the admin API when a `key` or a `password` is set. The `aries` command authenticates with the cluster key, and has full access.',
+    'Access to the admin API. The `aries` command authenticates with the cluster key, and has full access.',
   )
 
 /** Section of `aries dev`. */

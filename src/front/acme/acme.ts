@@ -19,7 +19,7 @@ import {
   parseNote,
   retryMsOf,
 } from './domain-note.ts'
-import { NoteSeal } from './note-seal.ts'
+import { NoteSeal, type SealConfig } from './note-seal.ts'
 import { FrontNotes, type FrontNotesDeps } from './notes.ts'
 import { fetchRenewal, type Renewal, renewalIdOf } from './renewal-info.ts'
 
@@ -33,7 +33,7 @@ interface AcmeDeps extends FrontNotesDeps {
   readonly onChallenges: (challenges: readonly Challenge[]) => Promise<void>
 }
 
-export type AcmeConfig = Pick<Config, 'store' | 'listeners' | 'keys' | 'encryption'>
+export type AcmeConfig = Pick<Config, 'store' | 'listeners'> & SealConfig
 
 /** Domain → text of its note. */
 export type AcmeTexts = ReadonlyMap<string, string>

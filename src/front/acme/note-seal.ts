@@ -1,15 +1,15 @@
 import { keyId, seal, unseal, withSpellings } from '../../base/keys.ts'
 import type { Config } from '../../config/schema.ts'
 
-type SealConfig = Pick<Config, 'keys' | 'encryption'>
+export type SealConfig = Pick<Config, 'keys' | 'encryption' | 'areKeysOnlyInMemory'>
 
 const PURPOSE = 'aries front note'
 /** Prefix of encrypted notes, with the id of the key. Other notes are JSON or PEM. */
 const SEALED = /^sealed ([0-9a-f]+) /
 
 /**
- * With `encryption: required`, encrypts notes that contain private keys with the cluster key. Stored data may be plain,
- * or sealed with another spelling of the key.
+ * Encrypts notes that contain private keys with the cluster key, unless that key is lost when all members stop. Stored
+ * data may be plain, or sealed with another spelling of the key.
  */
 export class NoteSeal {
   terms: SealConfig
@@ -43,6 +43,7 @@ export class NoteSeal {
   }
 
   get #key(): string | undefined {
-    return this.terms.encryption === 'required' ? this.terms.keys[0] : undefined
+    const { keys, encryption, areKeysOnlyInMemory } = this.terms
+    return encryption === 'preferred' || areKeysOnlyInMemory ? undefined : keys[0]
   }
 }

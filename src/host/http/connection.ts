@@ -1,6 +1,7 @@
 import type { Duplex } from 'node:stream'
 import type { AriesError } from '../../base/errors.ts'
 import type { Tokens } from '../../base/keys.ts'
+import { isOfOtherUser, otherUserRefused } from '../../net/local-user.ts'
 import { beginsTls, canBeRead, plainRefused } from '../../net/member-tls.ts'
 import { removeHandler } from '../../net/sockets.ts'
 import { resetWhenStuck } from '../../net/stuck-path.ts'
@@ -51,7 +52,7 @@ export interface ServerContext extends ReaderContext {
   readonly limits: ServerLimits
   readonly handlers: ServerHandlers
   readonly keepAliveLine: string
-  readonly tokens: Pick<Tokens, 'requiresTls'>
+  readonly tokens: Pick<Tokens, 'requiresTls' | 'requiresOwnUser'>
   /** The client begins a TLS handshake. Its data can be read from the stream, which has no other use any more. */
   secure(stream: Duplex): void
   /** The connection closed or was upgraded. */
@@ -179,6 +180,8 @@ export class ServerConnection extends RequestReader<ParsedRequest> implements Re
 
   protected parse(text: string): ParsedRequest {
     if (this.#canBeRead && this.#server.tokens.requiresTls) throw plainRefused()
+    if (!this.isLinked && this.#server.tokens.requiresOwnUser && isOfOtherUser(this.stream))
+      throw otherUserRefused()
     return new ParsedRequest(text, this.#server.limits.fieldsMax)
   }
 

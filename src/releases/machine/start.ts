@@ -80,7 +80,6 @@ async function waitForRelease(
       host: adminBindOf(withOwnAddress(entry, own)),
       port: entry.admin,
       keys: () => follower.sources.keys,
-      log,
       answer: (step, request) => answerStep(follower, step, request),
     }))
   log.info(`the ${role} waits for its first release; run \`aries push\` in the project`)

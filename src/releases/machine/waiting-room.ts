@@ -7,7 +7,6 @@ import { createLimitedServer } from '../../admin/request-limit.ts'
 import { AriesError, toAriesError } from '../../base/errors.ts'
 import { tlsKeysOf, withSpellings } from '../../base/keys.ts'
 import { listenOn } from '../../base/listen.ts'
-import type { Logger } from '../../base/log.ts'
 import { adminSchema } from '../../config/schema/members.ts'
 import { acceptTls } from '../../net/member-tls.ts'
 import { HEADER } from '../../wire/headers.ts'
@@ -20,15 +19,14 @@ interface WaitingRoomInit {
   readonly host: string
   readonly port: number
   readonly keys: () => readonly string[]
-  readonly log: Logger
   readonly answer: (step: string, request: IncomingMessage) => Promise<RawAnswer>
 }
 
 /** Resolves with the function that closes the port. */
 export async function openWaitingRoom(init: WaitingRoomInit): Promise<() => Promise<void>> {
-  const { id, host, port, keys, log } = init
+  const { id, host, port, keys } = init
   const terms = { admin: adminSchema.parse({}), encryption: 'required' } as const
-  const guard = new Guard({ log }, { terms: () => terms, keys, isMember: () => false })
+  const guard = new Guard({ terms: () => terms, keys, isMember: () => false })
   const answerOf = (request: IncomingMessage, response: ServerResponse) => {
     if (request.url === '/healthz') return jsonAnswer({ status: 'ok' })
     const step = /^\/api\/releases\/(\w+)/.exec(request.url ?? '')?.[1]

@@ -116,7 +116,7 @@ export class ClusterKeys {
   }
 
   #effectiveConfig(): Config {
-    return { ...this.#config, keys: this.#keys }
+    return { ...this.#config, keys: this.#keys, areKeysOnlyInMemory: this.areOnlyInMemory }
   }
 
   /** Returns the changed configuration with the keys in force. */

@@ -5,7 +5,6 @@ import t from 'tap'
 import { tokenOf } from '../../helpers/admin.ts'
 import { ask } from '../../helpers/ask.ts'
 import { startFront, type TestFront } from '../../helpers/front.ts'
-import { until } from '../../helpers/until.ts'
 
 const KEYS = ['a key that is long enough', 'another key of the cluster']
 const PASSWORD = 'look: but only look'
@@ -56,20 +55,30 @@ t.test('the token of any key opens everything, and the password is for looking',
   t.equal(await refusal(locked, '/healthz', AFAR), 'none', '`admin.open` has it')
 })
 
-t.test('this machine needs the key only for jobs, and through a proxy', async (t) => {
+t.test('this machine needs the key for state, output and changes', async (t) => {
+  for (const path of READS) t.equal(await refusal(locked, path), 'none', path)
+  for (const path of [...SECRETS, ...CHANGES]) {
+    t.equal(await refusal(locked, path), 'Bearer', path)
+    t.equal(await refusal(open, path), 'none', 'without a key, the user of the member may')
+  }
+  await locked.reload({ routes, key: KEYS, admin: { ...admin, loopback: true } })
+  for (const path of [...SECRETS, ...CHANGES])
+    t.equal(await refusal(locked, path), path === '/api/jobs' ? 'Bearer' : 'none', path)
+})
+
+t.test('a request through a proxy needs a login, even without a key', async (t) => {
   const [drain] = CHANGES as [string]
-  t.equal(await refusal(locked, drain), 'none')
-  t.equal(await refusal(locked, '/api/jobs'), 'Bearer')
   for (const headers of [
     { forwarded: 'for=10.0.0.9' },
     { 'x-real-ip': '10.0.0.9' },
+    { 'cf-connecting-ip': '10.0.0.9' },
     { via: '1.1 aries' },
     { host: '10.0.0.1' },
   ]) {
     t.equal(await refusal(locked, drain, headers), 'Bearer', JSON.stringify(headers))
-    t.equal(await refusal(open, drain, headers), 'none', 'there is nothing to ask for')
+    for (const path of [drain, '/']) t.equal(await refusal(open, path, headers), 'Bearer', path)
+    t.equal(await refusal(open, '/readyz', headers), 'none')
   }
-  await until('it warns', () => open.log.includes('a proxy forwards requests'))
   // As nginx asks, and health checks without a `Host`.
   const statusOf = async (path: string): Promise<string> => {
     const socket = connect(Number(locked.admin.split(':')[1]), '127.0.0.1')

@@ -1,8 +1,9 @@
 /** How a command finds its cluster and its key. */
 import { writeFileSync } from 'node:fs'
+import { createServer as createSecureServer } from 'node:https'
 import { createServer } from 'node:net'
 import t from 'tap'
-import { tokenOf } from '../../helpers/admin.ts'
+import { tlsWithKey, tokenOf } from '../../helpers/admin.ts'
 import { aries } from '../../helpers/aries.ts'
 import { Operator } from '../../helpers/operator.ts'
 import { listen, serve } from '../../helpers/servers.ts'
@@ -41,16 +42,28 @@ t.test(
   async (t) => {
     const keys = ['the key that was before', 'the key that is new now']
     const accepted: boolean[] = []
-    const { port } = await serve(t, ({ headers }, response) => {
+    const server = createSecureServer(tlsWithKey(keys[1]!), ({ headers }, response) => {
       accepted.push(headers['aries-auth'] === tokenOf(keys[1])['aries-auth'])
       response.writeHead(accepted.at(-1) ? 200 : 401).end(JSON.stringify(CLUSTER))
     })
+    const { port } = await listen(t, server)
     const config = `store: \${NOT_SET}\nkey: ${JSON.stringify(keys)}\nroutes: 3\n`
     const cwd = t.testdir({ config: { 'aries.yaml': config } })
     await new Operator(`127.0.0.1:${port}`, { cwd }).reads('cordon', 'n1')
     t.strictSame(accepted, [false, true, true])
   },
 )
+
+t.test('a server on this machine that lacks the key gets no token', async (t) => {
+  const tokens: unknown[] = []
+  const { port } = await serve(t, ({ headers }, response) => {
+    tokens.push(headers['aries-auth'])
+    response.end(JSON.stringify(CLUSTER))
+  })
+  const env = { ARIES_CLUSTER_KEY: 'the key of another cluster' }
+  await new Operator(`127.0.0.1:${port}`, { env }).reads('cordon', 'n1')
+  t.strictSame(tokens, [undefined, undefined])
+})
 
 t.test('names an address where nothing answers, or another server does', async (t) => {
   const asked: string[] = []

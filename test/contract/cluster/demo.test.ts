@@ -1,11 +1,12 @@
 import { fileURLToPath } from 'node:url'
 import t from 'tap'
 import { request } from 'undici'
-import type { ClusterInfo } from '../../helpers/admin.ts'
+import { type ClusterInfo, tokenOf } from '../../helpers/admin.ts'
 import { TestCluster } from '../../helpers/cluster.ts'
 import { Client } from '../../helpers/load.ts'
 import { until } from '../../helpers/until.ts'
 
+const KEY = 'a key that is long enough for a test'
 const fixture = (name: string): string =>
   fileURLToPath(new URL(`./fixtures/${name}.ts`, import.meta.url))
 
@@ -13,7 +14,7 @@ t.test('the demo with a key', async (t) => {
   const cluster = await TestCluster.start({
     nodes: 2,
     legacy: true,
-    key: 'a key that is long enough for a test',
+    key: KEY,
     routes: [
       ...['bad-throw', 'bad-block', 'bad-memory'].map((name) => ({
         path: `/${name}`,
@@ -124,6 +125,7 @@ t.test('the demo with a key', async (t) => {
 
     const plain = await fetch(`http://${cluster.adminAddress}/api/nodes/n1/drain`, {
       method: 'POST',
+      headers: tokenOf(KEY),
     })
     t.equal(plain.status, 400, 'a POST without the JSON type is refused')
     t.equal((await fetch(`http://${cluster.adminAddress}/nothing`)).status, 404)

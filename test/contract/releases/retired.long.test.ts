@@ -1,15 +1,16 @@
 /** Releases that an earlier Aries has stored or still runs. `test/promises/` upgrades a real cluster of that Aries. */
 import { once } from 'node:events'
 import { readFileSync, writeFileSync } from 'node:fs'
-import { createServer } from 'node:http'
+import { createServer } from 'node:https'
 import type { AddressInfo } from 'node:net'
 import { buffer } from 'node:stream/consumers'
 import t, { type Test } from 'tap'
 import { stringify } from 'yaml'
+import { tlsWithKey } from '../../helpers/admin.ts'
 import { withHeuristics } from '../../helpers/cluster.ts'
 import { freePorts } from '../../helpers/ports.ts'
 import { until } from '../../helpers/until.ts'
-import { Fleet, get, isOk, PATIENCE_MS } from './fleet.ts'
+import { Fleet, get, isOk, KEY, PATIENCE_MS } from './fleet.ts'
 
 const fleet = new Fleet(t)
 const [web, frontAdmin, nodeAdmin, ...ports] = (await freePorts(6)) as [
@@ -127,7 +128,7 @@ await step('a new machine learns from its peer which releases are old', async (t
 
 await step('`aries restart` does not change the working directory under 0.9.0', async (t) => {
   // The admin port as 0.9.0 has it, whose status lacks `release`. It passes on no change of a member.
-  const old = createServer(async (request, response) => {
+  const old = createServer(tlsWithKey(KEY), async (request, response) => {
     const { method, url = '' } = request
     if (method === 'POST' && !url.startsWith('/api/releases/')) {
       response.writeHead(503).end('{"error":{"code":"ARIES_E_STORE","message":"it has begun"}}')

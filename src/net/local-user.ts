@@ -1,0 +1,70 @@
+/** Finds the user at the other end of a loopback connection, which is all that a member without a key can ask for. */
+import { readFileSync } from 'node:fs'
+import { isIPv4, Socket } from 'node:net'
+import type { Duplex } from 'node:stream'
+import { AriesError } from '../base/errors.ts'
+
+/** A table is read page by page, so a row can be missed while other connections close. */
+const READINGS_MAX = 3
+/** The columns of `/proc/net/tcp`, counted from the local address. */
+const COLUMN = { uid: 6, inode: 8 }
+
+const verdicts = new WeakMap<Socket, boolean>()
+
+/**
+ * False if root or the user of this process has opened the connection, for a stream of a link, and on a system that does
+ * not tell, such as macOS. The first call for a connection takes some milliseconds.
+ */
+export function isOfOtherUser(stream: Duplex): boolean {
+  return stream instanceof Socket && !verdicts.getOrInsertComputed(stream, isOfOwnUser)
+}
+
+export function otherUserRefused(): AriesError {
+  const why =
+    'this member has no cluster key, so it accepts this request only from root and from its own user; use sudo, or set a `key`, or allow all users of the machine with `admin.loopback: true`'
+  return new AriesError('ARIES_E_UNAUTHORIZED', why)
+}
+
+function isOfOwnUser({ remoteAddress, remotePort, localAddress, localPort }: Socket): boolean {
+  for (let reading = 0; reading < READINGS_MAX; reading++) {
+    let hasRows = false
+    for (const table of ['tcp', 'tcp6'] as const) {
+      const text = read(table)
+      if (text === undefined) return false
+      hasRows ||= text.includes(': ')
+      const peer = `${spell(table, remoteAddress, remotePort)} ${spell(table, localAddress, localPort)} `
+      const at = text.indexOf(`: ${peer}`)
+      if (at < 0) continue
+      const row = text.slice(at + 2, text.indexOf('\n', at)).split(/ +/)
+      // A socket that was closed has no inode, and is listed as root's.
+      if (row[COLUMN.inode] === '0') continue
+      return [0, process.geteuid!()].includes(Number(row[COLUMN.uid]))
+    }
+    if (!hasRows) return true
+  }
+  return false
+}
+
+/** Empty if the system has no such table, and undefined after another failure, which a stranger could cause. */
+function read(table: string): string | undefined {
+  try {
+    return readFileSync(`/proc/self/net/${table}`, 'latin1')
+  } catch (error) {
+    return ['ENOENT', 'EACCES'].includes((error as NodeJS.ErrnoException).code!) ? '' : undefined
+  }
+}
+
+/** An address as the table has it: words of 32 bits in the byte order of the machine. The only one of IPv6 is `::1`. */
+function spell(table: 'tcp' | 'tcp6', address = '', port = 0): string {
+  const bytes = new Uint8Array(16)
+  const ipv4 = address.replace(/^::ffff:/i, '')
+  if (isIPv4(ipv4)) bytes.set([255, 255, ...ipv4.split('.').map(Number)], 10)
+  else if (address === '::1' && table === 'tcp6') bytes[15] = 1
+  else return 'none'
+  const words = new Uint32Array(bytes.buffer, table === 'tcp' ? 12 : 0)
+  return `${Array.from(words, (word) => hex(word, 8)).join('')}:${hex(port, 4)}`
+}
+
+function hex(value: number, digits: number): string {
+  return value.toString(16).toUpperCase().padStart(digits, '0')
+}
