@@ -31,7 +31,7 @@ export const jobsSchema = z
       .max(100)
       .default([])
       .describe(
-        'Environment variables of the node that its jobs receive, in addition to PATH, HOME, USER, LANG, LC_ALL, TZ and TMPDIR.',
+        'Environment variables of the node that its jobs receive, in addition to PATH, HOME, USER, LANG, LC_ALL, TZ, TMPDIR and NODE_ENV.',
       ),
     cpu: z
       .number()
