@@ -23,6 +23,7 @@ import type { PoolWaiter } from './connection-queue.ts'
 import type { EngineContext } from './context.ts'
 import {
   type AttemptEnd,
+  chunksIgnored,
   clientLate,
   headTooLarge,
   type LinkLoss,
@@ -254,14 +255,19 @@ export class Attempt implements UpstreamUser, PoolWaiter {
     }
     const { method, version } = this.#head
     const isBodiless = method === 'HEAD' || response.bodiless
-    const isSuspect = response.fault !== undefined || this.upgrade || version === '2.0'
+    const { isHttp10, fault, status } = response
+    // Proxies of HTTP/1.1 have error pages of HTTP/1.0.
+    if (isHttp10 ? status < 400 : this.target.needsLength) this.target.needsLength = isHttp10
+    const isSuspect = fault !== undefined || isHttp10 || this.upgrade || version === '2.0'
     if (!isSuspect || !this.#handleUnusable(response)) this.#respond(response, isBodiless)
     return isBodiless ? 'none' : 'body'
   }
 
   /** Handles responses that cannot be passed to the client. Returns true if the attempt has ended. */
   #handleUnusable(response: ParsedResponse): boolean {
-    const { version, upgrade } = this.#head
+    const { version, upgrade, chunked } = this.#head
+    if (chunked && response.isHttp10 && response.status < 400)
+      return this.#refuse(chunksIgnored(this.target, this.#phase))
     if (this.upgrade && this.target.process === 'pool') {
       const worker = response.fields.get(HEADER.worker)
       if (worker !== undefined) {

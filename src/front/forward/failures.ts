@@ -115,6 +115,13 @@ export function notSwitched(target: Target): Verdict {
   return { phase: 'waiting', error, how: 'final', byClient: true }
 }
 
+/** A server of HTTP/1.0 takes a chunked body for an empty one, and reports success (RFC 9112 §6.1). */
+export function chunksIgnored(target: Target, phase: SentPhase): Verdict {
+  const what =
+    'speaks HTTP/1.0, and may have applied the request without its body, which had no Content-Length; send it again'
+  return { phase, error: badGateway(target, what), how: 'final', byClient: true }
+}
+
 export function headTooLarge(target: Target): Verdict {
   const what = `sent a response head of more than ${SENT_HEAD_BYTES_MAX} bytes, which clients with HTTP/2 do not accept`
   limitReached('fixed.responseHeadBytes', `${target.id} ${what}`)

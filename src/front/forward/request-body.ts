@@ -35,6 +35,8 @@ export class RequestBody {
   #bufferedBytes = 0
   #isDropped = false
   #hasDelayed = false
+  /** A target that was chosen for it cannot read chunks. */
+  #needsLength = false
   /** Ends the wait for the body and starts the attempt. */
   #endWait: (() => void) | undefined
   #waitTimer: NodeJS.Timeout | undefined
@@ -58,32 +60,49 @@ export class RequestBody {
 
   /** Whether to `choose` a target only when the body is complete, so that a slow client does not occupy one. */
   delaysChoice(choose: () => void): boolean {
-    const exchange = this.#exchange
-    const { head } = exchange
     if (!this.#isBuffered || this.#client.body.ended) return false
-    if (!head.chunked && this.#hasBufferedEnough) return false
-    this.#hasDelayed = true
-    if (head.expectContinue) exchange.interim(readResponse('HTTP/1.1 100 Continue\r\n\r\n'))
-    const late = (): void => exchange.fail(clientLate(head.times, true).error)
-    this.#wait(choose, head.times.requestTimeoutMs, late)
+    if (!this.#exchange.head.chunked && this.#hasBufferedEnough) return false
+    this.#awaitBody(choose)
     return true
   }
 
+  #awaitBody(begin: () => void): void {
+    const exchange = this.#exchange
+    const { head } = exchange
+    this.#hasDelayed = true
+    if (head.expectContinue) exchange.interim(readResponse('HTTP/1.1 100 Continue\r\n\r\n'))
+    const late = (): void => exchange.fail(clientLate(head.times, true).error)
+    this.#wait(begin, head.times.requestTimeoutMs, late)
+  }
+
   /** Whether to `send` a chunked body to the target only when its length is known: see `LENGTH_WAIT_MS`. */
-  delaysAttempt({ process, http2, folder }: Target, send: () => void): boolean {
+  delaysAttempt({ process, http2, folder, needsLength }: Target, send: () => void): boolean {
+    const { head } = this.#exchange
+    if (needsLength && !head.carriesMessages) return this.#awaitsLength(send)
     if (this.#hasDelayed) return false
     this.#hasDelayed = true
-    const { head } = this.#exchange
     if (this.#client.body.ended || (process ?? http2 ?? folder) !== undefined) return false
     if (head.carriesMessages || head.expectContinue || this.#hasBufferedEnough) return false
     this.#wait(send, LENGTH_WAIT_MS)
     return true
   }
 
-  /** Whether the route has `bufferBytes`. Then no target gets a body without a length: it might read none of it. */
+  #awaitsLength(send: () => void): boolean {
+    this.#needsLength = true
+    this.detach()
+    if (this.#client.body.ended) {
+      this.setLength()
+      return false
+    }
+    this.#awaitBody(send)
+    this.#client.pauseBody(false)
+    return true
+  }
+
+  /** Whether the route has `bufferBytes`, or the target needs a length. Then it gets no chunks: it might read none. */
   get #isBuffered(): boolean {
     const { bufferBytes, head } = this.#exchange
-    return bufferBytes !== undefined && !head.carriesMessages
+    return (bufferBytes !== undefined || this.#needsLength) && !head.carriesMessages
   }
 
   /** Whether to stop waiting for a body that may be sent before it is complete. */

@@ -168,6 +168,7 @@ export class ParsedResponse {
   readonly called: string | undefined = undefined
   readonly wait: string | undefined = undefined
   readonly namesNode: boolean = false
+  readonly isHttp10: boolean
   /** Whether the target accepts another request on the connection. */
   readonly keepAlive: boolean
   /** `timeout` of `Keep-Alive` in milliseconds; -1 when there is none. */
@@ -183,6 +184,7 @@ export class ParsedResponse {
     this.ended = ended
     const minorVersion = text.startsWith('HTTP/1.1 ') ? 1 : text.startsWith('HTTP/1.0 ') ? 0 : -1
     if (minorVersion < 0) throw bad('bad status line')
+    this.isHttp10 = minorVersion === 0
     const digits = text.slice(9, 12)
     this.status = digits.length === 3 ? parseLength(digits) : -1
     if (this.status < 100 || this.status > 999) throw bad('bad status')

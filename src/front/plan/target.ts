@@ -43,6 +43,8 @@ export interface Target {
   /** Called when an attempt begins. `onLost`: to call if the target will not apply the request. */
   readonly watch?: (onLost: () => void) => void
   readonly meter?: TargetMeter | undefined
+  /** Its last good response was of HTTP/1.0, which has no chunks. So it gets each body with a length. */
+  needsLength?: boolean
 }
 
 /** The largest allowed body, and the setting that defines it. */

@@ -52,6 +52,12 @@ export class HttpProxyForwarder {
     this.#proxy.before('web', 'timeout', restoreFraming)
     // http-proxy does not end a response that the upstream aborts, so the client would wait forever.
     this.#proxy.on('proxyRes', (response: IncomingMessage, request: IncomingMessage) => {
+      // The engine sees only the version of the server in memory: see `chunksIgnored`.
+      const isChunked = request.headers['transfer-encoding'] !== undefined
+      if (isChunked && response.httpVersion === '1.0' && response.statusCode! < 400) {
+        const why = 'it speaks HTTP/1.0, and may have ignored the body; set `requestBuffers`'
+        this.#abort(request.socket, new Error(why))
+      }
       announceClose(response)
       this.#endWith(response.socket, request.socket)
       response.once('close', () => {

@@ -7,6 +7,45 @@ import { dial, OK, rawOrigin } from '../../helpers/raw-socket.ts'
 import { serve } from '../../helpers/servers.ts'
 import { until } from '../../helpers/until.ts'
 
+t.test('a server of HTTP/1.0 stores a slow upload whole, or the upload fails', async (t) => {
+  const origin = await rawOrigin(t, (connection) => {
+    const [head, body] = connection.text.split('\r\n\r\n')
+    const length = Number(/^content-length: (\d+)/im.exec(head!)?.[1] ?? 0)
+    if (body === undefined || body.length < length || connection.socket.writableEnded) return
+    const stored = `stored ${length} bytes`
+    connection.socket.end(`HTTP/1.0 201 OK\r\nContent-Length: ${stored.length}\r\n\r\n${stored}`)
+  })
+  const upstreams = [origin.url]
+  const { port, ask } = await sharedFront({
+    routes: [
+      { path: '/compatible', upstreams, forwarder: 'http-proxy' },
+      { path: '/*', upstreams },
+    ],
+    health: { kind: 'none' },
+  })
+  const begin = async (path: string, lines = '') => {
+    const client = await dial(t, port)
+    client.write(`POST ${path} HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n${lines}\r\n`)
+    if (lines) await client.has('100 Continue')
+    client.write('5\r\nhalf \r\n')
+    return client
+  }
+  await (await begin('/compatible')).has(/^HTTP\/1\.1 502.*HTTP\/1\.0/s)
+  await (await begin('/unknown')).has(/^HTTP\/1\.1 502.*HTTP\/1\.0.*send it again/s)
+
+  const slow = await begin('/slow')
+  const polite = await begin('/polite', 'Expect: 100-continue\r\n')
+  const large = await begin('/large')
+  large.write(`${(2 ** 21).toString(16)}\r\n${'x'.repeat(2 ** 21)}\r\n`)
+  // An upload that began later has waited for its length in vain by then.
+  await (await begin('/compatible')).has('502')
+  t.match(await ask('/'), { status: 201 })
+  slow.write('3\r\nend\r\n0\r\nX-Sum: 1\r\n\r\n')
+  for (const client of [polite, large]) client.write('3\r\nend\r\n0\r\n\r\n')
+  for (const client of [slow, polite]) await client.has('stored 8 bytes')
+  await large.has(`stored ${2 ** 21 + 8} bytes`)
+})
+
 t.test('an upstream gets a request when its body is there', async (t) => {
   const origin = await rawOrigin(t, (connection) => {
     if (connection.text.endsWith('end')) connection.write(OK)
