@@ -138,11 +138,6 @@ export class Backends {
         'cannot be used with `activeStandby`, which sends all clients to one server; remove one of them',
       )
     }
-    if (keepsClientsAtBackups(backend)) {
-      this.#warnings.push(
-        `${formatPath(path)}: the sticky cookie keeps clients at a backup when the other servers are back; if clients should return, as from a maintenance page, give the backup server \`backup: true\` and write \`sticky.failback: true\`; if they should stay, write \`sticky.failback: false\``,
-      )
-    }
     const upstreams = backend.upstreams.map((entry, i) => {
       if (isText(entry)) return entry
       const at = [...path, 'upstreams', i]
@@ -275,15 +270,4 @@ export function checkUpstreams(
 
 function isText(entry: WeighedEntry): entry is string {
   return typeof entry === 'string'
-}
-
-/** Whether a cookie keeps clients at a backup, or at a higher `priority` number, although nobody has asked for that. */
-function keepsClientsAtBackups(backend: Backend): boolean {
-  const { sticky } = backend
-  if (!sticky || !('cookie' in sticky) || sticky.failback === false) return false
-  const entries = entriesOf(backend)
-  const regular = entries.filter(({ backup }) => !backup)
-  const hasPriorities = new Set(regular.map(({ priority }) => priority ?? 0)).size > 1
-  const hasBothKinds = regular.length > 0 && regular.length < entries.length
-  return hasPriorities || (!sticky.failback && hasBothKinds)
 }

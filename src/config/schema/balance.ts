@@ -13,9 +13,9 @@ export const balanceSchema = z
         'Milliseconds over which a new or recovered target ramps up to its full share of requests, starting at a tenth of it. Absent: no slow start.',
       ),
     panicBelow: fraction
-      .default(0.5)
+      .default(0)
       .describe(
-        'Minimum fraction of healthy upstreams in a route. Below it, requests go to all upstreams, unhealthy ones included: the health checks may be wrong, and the few healthy upstreams could not carry the whole load. 0: only when no upstream is healthy.',
+        'Minimum fraction of healthy upstreams in a route. Below it, requests go to all upstreams, also to those that fail their check on purpose. Raise it if a few healthy upstreams could not carry the whole load. 0: only when no upstream is healthy.',
       ),
     inFlightMax: integer(1)
       .default(512)

@@ -25,7 +25,9 @@ const check = {
       z.string().regex(/^[1-5]\d\d(-[1-5]\d\d)?$/, 'is not a status or a range such as 200-399'),
     )
     .min(1)
-    .describe('Statuses that count as healthy, such as `204` or `200-399`. Default: `100-499`.'),
+    .describe(
+      'Statuses that count as healthy, such as `204` or `200-399`. Default: `200-399` with `path`, else `100-499`.',
+    ),
   intervalMs: ms.describe(
     'Interval in milliseconds between two checks of an upstream. Absent: 1 s. An upstream that refuses connections is checked every 200 ms for the first 30 s.',
   ),

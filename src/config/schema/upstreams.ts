@@ -98,11 +98,7 @@ export const backendKeys = {
     .describe(
       'Sends all clients to one server: the first of the list that is healthy and not drained. Absent: `false`.',
     ),
-  panicBelow: fraction
-    .optional()
-    .describe(
-      'Overrides `balance.panicBelow`. Write 0 if servers fail their check on purpose. Default for TCP: 0.',
-    ),
+  panicBelow: fraction.optional().describe('Overrides `balance.panicBelow`. Default for TCP: 0.'),
   sendProxyProtocol: proxyVersion.describe(
     'Sends the client address to the servers in a PROXY header of this version. Absent: as set in each entry of `upstreams`.',
   ),

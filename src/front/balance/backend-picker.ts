@@ -126,8 +126,10 @@ export abstract class BackendPicker<Bound extends BoundGroup>
       key === undefined
         ? undefined
         : this.bound.affinity?.choose(key, nowMs, this.tried, this.tunnel)
-    if (bound === undefined) return this.chooseUnbound(nowMs)
-    return bound >= 0 && this.balance.upstreams.bySlot(bound)?.isUnchecked ? FULL : bound
+    if (bound !== undefined && bound >= 0 && this.balance.upstreams.bySlot(bound)?.isUnchecked)
+      return FULL
+    const slot = bound ?? this.chooseUnbound(nowMs)
+    return slot >= 0 && this.tried !== undefined && this.bound.group.isOut(slot) ? NO_TARGET : slot
   }
 
   protected chooseUnbound(nowMs: number): number {

@@ -34,6 +34,7 @@ interface EntryUpstreams {
 
 /** The upstreams of one priority that take new clients. */
 interface Level {
+  readonly priority: number
   readonly entries: readonly EntryUpstreams[]
   readonly totalWeight: number
   /** The share of the requests that go to this priority and those before it. */
@@ -56,7 +57,7 @@ interface GroupMember {
 interface UpstreamGroupDeps {
   readonly chooser: RequestChooser
   readonly random: Random
-  readonly upstreams: Pick<Upstreams, 'of' | 'epoch' | 'isLookedUp' | 'awaitsCopy'>
+  readonly upstreams: Pick<Upstreams, 'of' | 'epoch' | 'isLookedUp' | 'awaitsCopy' | 'hasDeepCheck'>
   readonly queue: WaitQueue
 }
 
@@ -212,10 +213,14 @@ export class UpstreamGroup {
     )
   }
 
-  /** Whether `slot` is a backup, by its entry or its SRV record, and a server that it stands in for takes clients. */
+  /** Whether `slot` is a backup, by its entry, its priority or its SRV record, and a server that it stands in for takes clients. */
   isNeedlessBackup(slot: number, tried: ReadonlySet<number> | undefined, nowMs: number): boolean {
+    this.#refreshLevels()
+    if (this.#onlyLevel !== undefined && this.#ranked.size === 0) return false
     const member = this.members.find((each) => each.slot === slot)
     if (member === undefined) return false
+    const level = this.#levels.findIndex(({ priority }) => priority === member.priority)
+    if (level > 0 && tried === undefined && this.#levels[level - 1]!.shareEnd >= 1) return true
     const { url } = member.upstream.address
     if (!isBackup(member) && !this.#ranked.has(url)) return false
     const standsInFor = (other: GroupMember): boolean =>
@@ -223,6 +228,19 @@ export class UpstreamGroup {
       (other.upstream.address.url === url && byPriority(other, member) < 0)
     return this.eligible(tried, nowMs).some(
       (other) => standsInFor(other) && this.#countsAsHealthy(other.slot, nowMs),
+    )
+  }
+
+  /**
+   * Whether `slot` fails a check that asks for more than a connection, while another server passes. It may be a
+   * replica, so it does not even get a request that has failed at all the others.
+   */
+  isOut(slot: number): boolean {
+    if (this.#panicBelow > 0 || this.chooser.isHealthy(slot)) return false
+    const upstream = this.members.find((member) => member.slot === slot)?.upstream
+    if (upstream?.isDown !== true || !this.#upstreams.hasDeepCheck(upstream)) return false
+    return this.members.some(
+      (other) => this.#isUsable(other) && other.upstream.health !== 'unhealthy',
     )
   }
 
@@ -394,7 +412,7 @@ export class UpstreamGroup {
       const entries = this.#entriesOf(members)
       const totalWeight = entries.reduce((total, { weight }) => total + weight, 0)
       const panics = sum < 1 && healthy[i]! < this.#panicBelow
-      return { entries, totalWeight, shareEnd, panics }
+      return { priority: members[0]!.priority, entries, totalWeight, shareEnd, panics }
     })
     const [only, ...others] = this.#levels
     const isOnly = others.length === 0 && only?.entries.length === 1 && open.length === all.length

@@ -5,7 +5,9 @@ import { afterRunning } from '../../net/time.ts'
 import type { HealthSettings } from '../upstreams/check-settings.ts'
 
 /** Statuses that count as healthy if the configuration names none. */
-const EXPECTED = ['100-499']
+const EXPECTED = ['200-399']
+/** Without a `path`, the check asks for `/`, which a healthy server need not have. */
+const EXPECTED_AT_ROOT = ['100-499']
 const BODY_BYTES_MAX = 65_536
 
 /** `socket`: it is connecting. */
@@ -49,7 +51,7 @@ export function http1Fault(
 export function responseFault(
   status: number,
   body: Readable,
-  { expect = EXPECTED, expectBody }: HealthSettings,
+  { path, expect = path === undefined ? EXPECTED_AT_ROOT : EXPECTED, expectBody }: HealthSettings,
 ): Promise<string | undefined> {
   return new Promise((resolve, reject) => {
     if (!isExpected(status, expect)) resolve(`health check got status ${status}`)

@@ -174,6 +174,7 @@ export function targetOf(address: UpstreamAddress, tls?: UpstreamTls, meter?: Ta
     connectionsMax,
     sendProxy,
     meter,
+    needsLength: false,
     ...(copy && { node: copy.node }),
   }
   if (scheme === 'h2c') return { ...base, http2: (first) => connectClear(address, first) }
@@ -468,10 +469,13 @@ export class Upstreams {
   /** `status`: of its last request; 0: it got no response. */
   onAilingResponse(upstream: Upstream, status: number): void {
     const hasFailed = status === 0 || (status >= 502 && status <= 504)
-    const isUnresponsive =
-      hasFailed && !(this.#health && hasDeepCheck(upstream.address, this.#health))
+    const isUnresponsive = hasFailed && !this.hasDeepCheck(upstream)
     if (upstream.isUnresponsive !== isUnresponsive) this.#chooser.healthEpoch += 1
     upstream.isUnresponsive = isUnresponsive
+  }
+
+  hasDeepCheck({ address }: Upstream): boolean {
+    return this.#health !== undefined && hasDeepCheck(address, this.#health)
   }
 
   /** Returns whether one of them was unchecked. */

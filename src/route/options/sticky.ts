@@ -47,7 +47,7 @@ const schema = ({ z, fieldName, quantity }: Values) => {
           .boolean()
           .optional()
           .describe(
-            'Whether clients leave a server with `backup: true`, or a backup in SRV records, when another server is healthy. Absent: clients stay, and `aries check` warns.',
+            'Whether clients leave a backup when the servers that it stands in for are healthy again. That includes a server with a higher `priority` number, and a backup in SRV records. Absent: they leave.',
           ),
         secret,
       })
@@ -232,8 +232,10 @@ class CookieStickiness extends TagStickiness {
     tried: ReadonlySet<number> | undefined,
     tunnel: boolean,
   ): number | undefined {
-    const member = this.#config.failback && (this.memberOf(tag) ?? this.aliasOf(tag))
-    if (member && this.group.isNeedlessBackup(member.slot, tried, nowMs)) return undefined
+    const member = this.memberOf(tag) ?? this.aliasOf(tag)
+    // A copy without a share of the requests is a backup only for the time of a deploy.
+    const mayLeave = member && (this.#config.failback ?? !isCopy(member))
+    if (mayLeave && this.group.isNeedlessBackup(member.slot, tried, nowMs)) return undefined
     return super.choose(tag, nowMs, tried, tunnel)
   }
 

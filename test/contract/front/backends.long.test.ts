@@ -9,7 +9,7 @@ import { type Settings, sharedFront } from '../../helpers/front.ts'
 import { askHttp2, session } from '../../helpers/http2.ts'
 import { type NamedServer, namedServer, servedBy, whoAt } from '../../helpers/named-servers.ts'
 import { dial } from '../../helpers/raw-socket.ts'
-import { listen } from '../../helpers/servers.ts'
+import { listen, serve } from '../../helpers/servers.ts'
 import { pair, tlsFile } from '../../helpers/tls.ts'
 import { until } from '../../helpers/until.ts'
 
@@ -68,7 +68,7 @@ t.test('uses a backup only while no other server is healthy', async (t) => {
   await served('a')
 })
 
-t.test('a cookie keeps a client at its backup, unless `failback` is set', async (t) => {
+t.test('a client with a cookie leaves its backup, unless `failback` is false', async (t) => {
   const [a, b, c] = await three(t)
   const startWith = (entry: object, failback: boolean | undefined) => {
     const sticky = { cookie: 'srv', failback }
@@ -76,11 +76,11 @@ t.test('a cookie keeps a client at its backup, unless `failback` is set', async 
     const { web, raw } = settings['backends'] as Record<string, object>
     return start({ ...settings, backends: { raw, web: { ...web, sticky } } })
   }
-  for (const { entry, failback, warns, returns } of [
-    { entry: { backup: true }, failback: undefined, warns: true, returns: false },
-    { entry: { backup: true }, failback: false, warns: false, returns: false },
-    { entry: { backup: true }, failback: true, warns: false, returns: true },
-    { entry: { priority: 1 }, failback: true, warns: true, returns: false },
+  for (const { entry, failback, returns } of [
+    { entry: { backup: true }, failback: undefined, returns: true },
+    { entry: { backup: true }, failback: false, returns: false },
+    { entry: { priority: 1 }, failback: undefined, returns: true },
+    { entry: { priority: 1 }, failback: false, returns: false },
   ]) {
     a.isUp = false
     const { front, served, web } = await startWith(entry, failback)
@@ -95,20 +95,46 @@ t.test('a cookie keeps a client at its backup, unless `failback` is set', async 
     t.strictSame(await visits(), [text])
     a.isUp = true
     await served('a')
-    const { stdout, stderr } = await aries(['check', '--config', front.configFile])
-    t.equal(/backends\.web: the sticky cookie keeps/.test(stdout + stderr), warns)
     t.strictSame(await visits(), [returns ? 'a' : text])
   }
 })
 
-t.test('with panicBelow: 0, servers that fail their check on purpose get nothing', async (t) => {
-  const [a, b, c] = await three(t)
-  b.isUp = c.isUp = false
-  const { served } = await start(both([a, b, c], { panicBelow: 0 }))
-  await served('a')
-  for (const { server, name } of [b, c]) server.on('request', () => t.fail(`${name} got a request`))
-  await served('a')
-})
+t.test(
+  'servers that fail their check get nothing while one is healthy, not even a retry',
+  async (t) => {
+    const [a, b, c] = await three(t)
+    b.isUp = c.isUp = false
+    const { served, front } = await start(both([a, b, c], {}))
+    await served('a')
+    for (const { server, name } of [b, c])
+      server.on('request', () => t.fail(`${name} got a request`))
+    await served('a')
+    const write = { method: 'PUT', body: 'x', headers: { 'x-status': '503' } }
+    t.match(await front.ask('/', write), { status: 503, text: 'a' })
+    a.server.prependListener('request', ({ socket }) => socket.destroy())
+    t.match(await front.ask('/', write), { status: 502 })
+  },
+)
+
+t.test(
+  'a check with a `path` needs a status below 400, unless `expect` says otherwise',
+  async (t) => {
+    for (const [health, state] of [
+      [{ path: '/ready' }, 'out'],
+      [{ path: '/ready', expect: [404] }, 'in'],
+      [{ kind: 'http' }, 'in'],
+    ] as const) {
+      let checks = 0
+      const { url } = await serve(t, (_, response) => response.writeHead(404).end(String(++checks)))
+      const front = await sharedFront({
+        ...COMMON,
+        routes: [{ path: '/*', upstreams: [url], health }],
+      })
+      await until('the verdict of two checks is known', () => checks > 2)
+      t.match(await front.upstreams(), [{ state }], JSON.stringify(health))
+    }
+  },
+)
 
 t.test(
   'closes all that a server has when it goes down, and all that a standby has when it is back',

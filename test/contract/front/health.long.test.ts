@@ -47,7 +47,7 @@ t.test('one upstream dies: requests go to the other until it is back', async (t)
 })
 
 t.test('leaves out an upstream whose checks fail, unless there is no other', async (t) => {
-  const [sick, strange] = [await named(t, 'sick', 500), await named(t, 'strange', 404)]
+  const [sick, strange] = [await named(t, 'sick', 500), await named(t, 'strange', 302)]
   const front = await start([sick, strange])
   const areIn = (states: string) =>
     until(states, async () => (await front.upstreams()).map(({ state }) => state).join() === states)
