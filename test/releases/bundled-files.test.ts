@@ -11,12 +11,12 @@ const PAGE = { 'dist/index.html': '<script src="/index-B4f1aZ0c.js"></script>' }
 /** All files of `bundled` are kept, and none of `others`. */
 const BUILDS: Record<string, { bundled: Files; others: Files; folder?: string }> = {
   Vite: {
-    others: { ...PAGE, ...empty('dist/index-B4f1aZ0c.js.map', 'dist/stale-Zz00aZ0c.js') },
+    others: { ...PAGE, ...empty('dist/c-Dk29xQ7b.js.map', 'dist/stale-Zz00aZ0c.js') },
     bundled: {
       'dist/index-B4f1aZ0c.js': 'm.f=["chart-abcdefgh.css"];import(`./chart-abcdefgh.js`)',
       'dist/chart-abcdefgh.js': '"/h%C3%A9-CLDdwZDr.png"\n//# sourceMappingURL=c-Dk29xQ7b.js.map',
       'dist/chart-abcdefgh.css': 'src:url(/font-Bx_9-kQz.woff2?v=1)',
-      ...empty('dist/hé-CLDdwZDr.png', 'dist/font-Bx_9-kQz.woff2', 'dist/c-Dk29xQ7b.js.map'),
+      ...empty('dist/hé-CLDdwZDr.png', 'dist/font-Bx_9-kQz.woff2'),
     },
   },
   'an entry whose hash looks like a word, without a page': {

@@ -1,6 +1,7 @@
 /** What the name of a file says about a hash of its content. That alone proves nothing: see `bundled-files.ts`. Pure. */
 
-export const CODE = /\.(?:[cm]?js|css|wasm)(?:\.map)?$/i
+/** No page needs a source map, and a release may have been replaced to withdraw its maps. */
+export const CODE = /\.(?:[cm]?js|css|wasm)$/i
 const MEDIA =
   /\.(?:a?png|avif|eot|gif|gl(?:b|tf)|ico|jpe?g|m4a|mp[34]|ogg|otf|svg|ttf|wav|web[mp]|woff2?)$/i
 /** Next.js, Nuxt, Astro and SvelteKit put only such files there, under names of many forms. */

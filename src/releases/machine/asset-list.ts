@@ -4,6 +4,7 @@ import { basename, join, relative } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import type { AssetList, KeptAssets, PushedFiles } from '../../config/schema/push.ts'
 import type { Config } from '../../config/schema.ts'
+import { lookOf } from '../../front/files/hashed-names.ts'
 import { gaveAlike, isHidden, otherReleases } from '../../front/files/kept-assets.ts'
 import { type Ledger, outcomeWithoutCommand, releasesToKeep } from '../shared/ledger.ts'
 import type { ReleaseFolder } from './folder.ts'
@@ -145,6 +146,8 @@ export async function keptFiles(pushed: PushedFiles | undefined): Promise<string
       const real = await realpath(join(other.root, folder)).catch(() => undefined)
       if (real === undefined) continue
       for (const asset of other.assets) {
+        // Stored data of 0.9.0 lists source maps.
+        if (lookOf(asset) === 'none') continue
         const name = relative(real, join(other.root, asset))
         // Such a file is outside the folder, or hidden.
         if (/(?:^|\/)\.(?!well-known\/)/.test(name)) continue

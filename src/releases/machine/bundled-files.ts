@@ -99,7 +99,7 @@ function referenceFinder(files: readonly string[]): (referrer: string, text: str
     if (!SCRIPT.test(path) && lookOf(path) === 'none') continue
     const name = posix.basename(path)
     // webpack puts the name of a lazy chunk together from its parts.
-    const hashes = CODE.test(name) && !name.endsWith('.map') ? hexHashesOf(name) : []
+    const hashes = CODE.test(name) ? hexHashesOf(name) : []
     for (const word of [PLAIN_END.exec(name)![0], ...hashes]) {
       if (!byWord.has(word)) byWord.set(word, [])
       byWord.get(word)!.push(path)

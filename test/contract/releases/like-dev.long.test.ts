@@ -86,7 +86,6 @@ await Promise.all([
 
 const HASHED = [
   'assets/index-B4f1aZ0c.js',
-  'assets/index-B4f1aZ0c.js.map',
   'assets/chart-abcdefgh.js',
   'assets/index.md.B4f1aZ0c.lean.js',
   'assets/Dk29xQ7b.js',
@@ -96,6 +95,8 @@ const HASHED = [
   '_next/static/aBuildId/_buildManifest.js',
 ]
 const NOT_HASHED = [
+  'assets/index-B4f1aZ0c.js.map',
+  '_next/static/chunks/3f2a1b9c.js.map',
   'admin-settings.js',
   'config-prod2026.js',
   'photo-20260101.jpg',
