@@ -262,7 +262,7 @@ const rows = {
     status: 422,
     means:
       'The `Idempotency-Key` was already used for a request with another method, path or body, or with other credentials.',
-    todo: 'Use a new key for each new request, and the old key only to repeat the same request. If cookies change between repetitions, set `idempotency.sender` in the route.',
+    todo: 'Use a new key for each new request, and the old key only to repeat the same request. If cookies or headers change between repetitions, set `idempotency.sender` in the route.',
   },
   ARIES_E_REPLY_TOO_LARGE: {
     status: 500,

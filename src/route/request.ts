@@ -21,6 +21,8 @@ export interface Login {
   readonly user: string | undefined
   /** What else may tell users apart. */
   readonly credentials: string
+  /** A service has named the user by the headers of the request, so any of them may be a renewed token. */
+  readonly coversHeaders?: true
 }
 
 /** Turns a request in another protocol into gRPC for its target. */

@@ -5,6 +5,7 @@
  */
 import { hash } from 'node:crypto'
 import { HEADER } from './headers.ts'
+import { senderHeadersIn } from './sender-headers.ts'
 
 /** All parts are digests, or empty. */
 export interface KeyHolder {
@@ -14,10 +15,16 @@ export interface KeyHolder {
   readonly credentials: string
   /** For a call: the key of the request, if that is so short that the call's key may contain it by chance. */
   readonly shortKey?: string | undefined
+  /**
+   * The other headers by which an application may know its users. Undefined: they do not count, or 0.9.0 has named the
+   * holder or stored the reply. They are never part of `user`, so a retry that differs in them cannot run a second time.
+   */
+  readonly headers?: string | undefined
 }
 
 interface Headers {
   list(name: string): string | undefined
+  flat(): readonly string[]
 }
 
 /** In base64: 132 bits. A worker saves a thousand of them. */
@@ -26,21 +33,30 @@ const DIGEST_LENGTH = 22
 const LONG_KEY_LENGTH = 16
 
 /** The digests differ for each key, so stored replies do not show which have the same sender. */
-export function keyHolder(key: string, user: string, credentials: string): KeyHolder {
+export function keyHolder(
+  key: string,
+  user: string,
+  credentials: string,
+  headers?: string,
+): KeyHolder {
   const digest = (text: string): string =>
     text === '' ? '' : hash('sha256', `${key}\n${text}`, 'base64').slice(0, DIGEST_LENGTH)
-  return { user: digest(user), credentials: digest(credentials) }
+  return {
+    user: digest(user),
+    credentials: digest(credentials),
+    headers: headers && digest(headers),
+  }
 }
 
 /** What an application may know its users by. Cookies count last, because they also change for other reasons. */
-export function credentialsIn(headers: Headers): string {
+export function credentialsIn(headers: Pick<Headers, 'list'>): string {
   const tokens = [headers.list('authorization'), headers.list('x-api-key')]
   if (tokens.some((token) => token !== undefined)) return tokens.join('\n')
   return headers.list('cookie') ?? ''
 }
 
-export function formatHolder({ user, credentials, shortKey }: KeyHolder): string {
-  return `${user};${credentials}${shortKey ? `;${shortKey}` : ''}`
+export function formatHolder({ user, credentials, shortKey = '', headers }: KeyHolder): string {
+  return `${user};${credentials};${shortKey}${headers === undefined ? '' : `;${headers}`}`
 }
 
 /** Whether a reply that was stored for one may go to the other. */
@@ -48,6 +64,7 @@ export function mayShareReply(a: KeyHolder | undefined, b: KeyHolder | undefined
   if (!a || !b) return true
   // Requests with different keys have led to the same key of a call, so that is the application's own.
   if (a.shortKey && b.shortKey && a.shortKey !== b.shortKey) return true
+  if (a.headers !== undefined && b.headers !== undefined && a.headers !== b.headers) return false
   return a.user === b.user && a.credentials === b.credentials
 }
 
@@ -55,11 +72,12 @@ export function mayShareReply(a: KeyHolder | undefined, b: KeyHolder | undefined
 export function holderIn(headers: Headers, key: string, isCall: boolean): KeyHolder | undefined {
   const named = headers.list(HEADER.holder)
   if (named !== undefined) {
-    const [user = '', credentials = '', shortKey] = named.split(';')
-    return { user, credentials, shortKey }
+    const [user = '', credentials = '', shortKey, others] = named.split(';')
+    return { user, credentials, shortKey: shortKey || undefined, headers: others }
   }
   const credentials = credentialsIn(headers)
-  return isCall && credentials === '' ? undefined : keyHolder(key, '', credentials)
+  if (!isCall) return keyHolder(key, '', credentials, senderHeadersIn(headers.flat()))
+  return credentials === '' ? undefined : keyHolder(key, '', credentials)
 }
 
 /** A request with a key, for which code makes calls. */
@@ -83,5 +101,10 @@ export function holderOfCall(
   const isShort = key.length < LONG_KEY_LENGTH && key !== call.key
   const shortKey =
     holder.shortKey ?? (isShort ? keyHolder(call.key, '', key).credentials : undefined)
-  return { user: '', credentials: holder.user + holder.credentials, shortKey }
+  return {
+    user: '',
+    credentials: holder.user + holder.credentials,
+    shortKey,
+    headers: holder.headers,
+  }
 }

@@ -12,6 +12,7 @@ import { Fields } from '../../wire/http1/fields.ts'
 import { EXPECT, HOST, kindTable, OTHER } from '../../wire/http1/grammar.ts'
 import { ParsedRequest } from '../../wire/http1/request-head.ts'
 import { credentialsIn, formatHolder, keyHolder } from '../../wire/idempotency-holder.ts'
+import { senderHeadersIn } from '../../wire/sender-headers.ts'
 import {
   type Forwarding,
   forwardedElement,
@@ -267,7 +268,9 @@ export class ClientRequest extends ParsedRequest implements RequestHead {
       certificate,
     ]
     const user = login?.user ?? certificate?.user ?? ''
-    const holder = keyHolder(key, user, JSON.stringify(credentials))
+    const headers =
+      namedCredentials ?? (login?.coversHeaders ? undefined : senderHeadersIn(fields.flat()))
+    const holder = keyHolder(key, user, JSON.stringify(credentials), headers)
     return `${HEADER.holder}: ${formatHolder(holder)}\r\n`
   }
 

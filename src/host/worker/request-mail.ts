@@ -232,7 +232,7 @@ export abstract class RequestMail implements Mail {
     if (!mayShareReply(saved.holder, holder)) {
       throw reused(
         key,
-        'with other credentials; `idempotency.sender` of the route can name the cookies or headers that identify a sender',
+        'with other credentials, or other headers that may name a user; `idempotency.sender` of the route can name the cookies or headers that identify a sender',
       )
     }
     if (saved.fingerprint !== fingerprint) throw reused(key, 'for another request')

@@ -70,7 +70,7 @@ export function loginByHeaders(head: RequestHead, names: readonly string[], sent
   const lines = given.toSorted().map(line).join('\n')
   const named = given.toSorted().find((name) => NAMES_USER.test(name))
   if (named === undefined) return { user: undefined, credentials: `${lines}\n${sent}` }
-  return { user: line(named), credentials: lines }
+  return { user: line(named), credentials: lines, coversHeaders: true }
 }
 
 /** `text` as a header value: in UTF-8, one character for each byte, without control characters. */

@@ -20,7 +20,7 @@ export const idempotency = routeOption({
       })
       .optional()
       .describe(
-        'For requests with an `Idempotency-Key` to workers and tasks. Absent: a sender is identified by `Authorization` and `X-API-Key`, or else by all cookies.',
+        'For requests with an `Idempotency-Key` to workers and tasks. Absent: a sender is identified by `Authorization` and `X-API-Key`, or else by all cookies, and by all headers that Aries does not know to be harmless.',
       ),
   }),
   step: ({ idempotency }): Step | undefined =>

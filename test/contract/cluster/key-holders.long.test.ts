@@ -107,6 +107,15 @@ t.test('a renewed certificate has the keys of its subject', async (t) => {
   t.same(await answers('/open/f', ...all), ['1', '2', '1', REFUSED, REFUSED])
 })
 
+t.test('users who share a certificate or a password are known by their headers', async (t) => {
+  const gateway = authority.issue('', ['-days', '1', '-subj', '/CN=gateway'])
+  const behind = (shared: Sender) =>
+    ['ann', 'bob', 'ann'].map((user) => ({ ...shared, 'x-auth-token': user }))
+  t.same(await answers('/open/gateway', ...behind(gateway)), ['1', REFUSED, '1'])
+  t.same(await answers('/basic/shared', ...behind(ann)), ['1', REFUSED, '1'])
+  t.same(await answers('/named/renewed', ...behind({ cookie: 'session=ann' })), ['1', '1', '1'])
+})
+
 t.test("other credentials of the application's own login are refused", async (t) => {
   for (const name of ['authorization', 'x-api-key', 'cookie']) {
     const [one, other] = [{ [name]: 'one' }, { [name]: 'other' }]

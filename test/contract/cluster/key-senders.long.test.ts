@@ -39,6 +39,37 @@ t.test('without any of that, all credentials count', async (t) => {
   t.match(await post('/named/d', 'sid=; session=bob'), REFUSED)
 })
 
+t.test('any other header may name the user', async (t) => {
+  const names = ['x-auth-token', 'x-shop', 'cf-access-client-id', 'x-user-ip']
+  for (const name of names) {
+    for (const path of [`/open/${name}`, `/task/a${name}`, `/task/b${name}?call=order-k`]) {
+      const as = (user: string) => post(path, 'lang=en', { [name]: user })
+      t.match(
+        [await as('ann'), await as('bob'), await post(path, 'lang=en'), await as('ann')],
+        [/^1$/, REFUSED, REFUSED, /^1$/],
+        path,
+      )
+    }
+  }
+})
+
+t.test('a retry may have new headers of tracing, of proxies and of its client', async (t) => {
+  const names = `traceparent tracestate baggage b3 X-B3-SpanId X-Request-Id X-Correlation-ID sentry-trace
+    X-Amzn-Trace-Id X-Cloud-Trace-Context x-datadog-parent-id uber-trace-id newrelic X-Request-Start
+    CF-Ray X-Forwarded-For X-Real-IP X-Stainless-Retry-Count amz-sdk-request X-Attempt X-Timestamp
+    Date User-Agent Accept-Language Referer Sec-Fetch-User X-CSRF-Token DPoP Stripe-Signature`
+  const attempt = (value: string) => names.split(/\s+/).map((name) => [name, value])
+  const ann = [
+    ['X-Auth-Token', 'ann'],
+    ['x-shop', 'a'],
+  ]
+  const again = ann.toReversed().map(([name, value]) => [name!.toUpperCase(), value])
+  for (const headers of [[...ann, ...attempt('1')], [...attempt('2'), ...again], ann])
+    t.equal(await post('/open/retry', '', Object.fromEntries(headers)), '1')
+  for (const value of ['1', '2'])
+    t.equal(await post('/named/unknown', 'sid=ann', { 'x-unknown': value }), '1')
+})
+
 t.test('the refusal names the setting', async (t) => {
   await post('/open/e', 'visit=1')
   t.match(await post('/open/e', 'visit=2'), 'idempotency.sender')

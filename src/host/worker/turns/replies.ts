@@ -20,7 +20,7 @@ type ReplyFields = [
   KeptReply['status'],
   KeptReply['headers'],
   KeptReply['body'],
-  ...[user?: string, credentials?: string, shortKey?: string],
+  ...[user?: string, credentials?: string, shortKey?: string, senderHeaders?: string],
 ]
 
 const packr = new Packr({ useRecords: false })
@@ -39,6 +39,7 @@ function appendReply(
   const fields: ReplyFields = holder
     ? [fingerprint, status, headers, body, holder.user, holder.credentials, holder.shortKey ?? '']
     : [fingerprint, status, headers, body]
+  if (holder?.headers !== undefined) fields.push(holder.headers)
   const packed = packr.pack(fields)
   const at = page?.length ?? 0
   const length = KEY + key.length + packed.length
@@ -64,11 +65,12 @@ function replyAt(page: Uint8Array, at: number): KeptReply {
   const bytes = bufferOf(page)
   const begin = at + KEY + bytes.readUInt8(at + KEY_BYTES)
   const end = at + bytes.readUInt32LE(at)
-  const [fingerprint, status, headers, body, user, credentials = '', shortKey] = packr.unpack(
-    bytes.subarray(begin, end),
-  ) as ReplyFields
+  const [fingerprint, status, headers, body, user, credentials = '', shortKey, others] =
+    packr.unpack(bytes.subarray(begin, end)) as ReplyFields
   const reply = { fingerprint, atMs: bytes.readDoubleLE(at + AT_MS), status, headers, body }
-  return user === undefined ? reply : { ...reply, holder: { user, credentials, shortKey } }
+  return user === undefined
+    ? reply
+    : { ...reply, holder: { user, credentials, shortKey, headers: others } }
 }
 
 function keyAt(bytes: Buffer, at: number): string {
