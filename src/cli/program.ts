@@ -361,7 +361,10 @@ request begins a new worker. To keep the state, run \`aries checkpoint\` first.`
       'judge the release by real traffic for this long; 0: no trial and no push.check (default: deploy.trialMs, or 30s if that is not set)',
       durationOption(TRIAL_MS_MAX),
     )
-    .option('--yes', 'do not ask before a route or listener with traffic is removed')
+    .option(
+      '--yes',
+      'do not ask, as before a route with traffic is removed or a commit is taken back',
+    )
     .option('--force', FORCE_HELP)
     .option('--list-kept', 'name the deleted files that stay public for open pages')
     .option('--skip-before', 'do not run push.before')
@@ -436,11 +439,18 @@ docs/reference/front-restart.md. One with virtual IPs is drained first, if anoth
   command(program, 'adopt-store', 'assign the configured store to the configured cluster')
     .addOption(CONFIG)
     .addOption(MAP)
+    .addOption(
+      new Option(
+        '--pending <choice>',
+        'what becomes of the alarms and unfinished jobs in the store: run after a renaming, drop for a copy',
+      ).choices(['run', 'drop']),
+    )
     .addOption(JSON_OPTION)
     .notes(`
 A store belongs to one cluster, by name. After renaming a cluster, or copying the store of another
-cluster, stop all nodes that use the store, run this command once, and start the nodes.`)
-    .example('aries adopt-store --config config/aries.yaml')
+cluster, stop all nodes that use the store, run this command once, and start the nodes.
+If the store has alarms or unfinished jobs, the command needs --pending.`)
+    .example('aries adopt-store --config config/aries.yaml --pending drop')
     .runs(async () => (await import('./adopt-store.ts')).adoptStore)
   const keys = program.command('keys').description('show and rotate the keys of the cluster')
   reading(keys, 'status', 'show the ids of the keys that members use and accept')
