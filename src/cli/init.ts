@@ -18,6 +18,7 @@ import {
   PROJECT_FILES,
   SHARED_FILES,
 } from './init-files.ts'
+import { releasesCode } from './members/releases.ts'
 import { takeFromNpx } from './npx-modules.ts'
 import { print } from './terminal/output.ts'
 
@@ -45,7 +46,10 @@ export async function init(name: string, { command }: { command?: string }): Pro
     )
   }
   const manifest = JSON.stringify(manifestOf(project, ariesSource()), undefined, 2)
-  const shared = configOnly ? IGNORED_DATA : { 'package.json': `${manifest}\n`, ...SHARED_FILES }
+  const shared = {
+    ...(configOnly ? IGNORED_DATA : { 'package.json': `${manifest}\n`, ...SHARED_FILES }),
+    ...(existsSync(folder) && (await (await releasesCode()).commands()).firstIgnoreFile(folder)),
+  }
   const created: string[] = []
   const kept: string[] = []
   for (const [file, text] of Object.entries({ ...shared, ...needed })) {

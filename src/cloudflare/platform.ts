@@ -23,10 +23,10 @@ export const platform: ProjectPlatform = {
     return readProject(file, env, new Problems(file))?.build
   },
 
-  async servedFolders(file, env) {
+  async namedPaths(file, env) {
     const { readProject } = await import('./wrangler/read-project.ts')
-    const assets = readProject(file, env, new Problems(file))?.assets
-    return assets ? [assets.directory] : []
+    const { files = [], bundle, assets } = readProject(file, env, new Problems(file)) ?? {}
+    return [...files, bundle?.main, assets?.directory].filter((each) => each !== undefined)
   },
 
   async bundle(project: CloudflareProject, problems) {

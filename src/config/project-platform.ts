@@ -22,8 +22,8 @@ export interface ProjectPlatform {
   defaultConfig(projectFile: string): Promise<string>
   read(source: ProjectSource, problems: Problems): Promise<ProjectParts | undefined>
   buildCommand(projectFile: string, env: Environment): Promise<BuildCommand | undefined>
-  /** The absolute paths of the folders with its assets. */
-  servedFolders(projectFile: string, env: Environment): Promise<string[]>
+  /** The absolute paths of its settings, its main module and the folder of its assets. */
+  namedPaths(projectFile: string, env: Environment): Promise<string[]>
   bundle(project: Project, problems: Problems): Promise<Bundle | undefined>
   /** The module that hosts and pools run. It exports `classes`, and the task as its default. */
   withSettings(bundleText: string, project: Project): Promise<string>

@@ -12,6 +12,8 @@ export interface Project {
   readonly file: string
   /** Whether a build tool has written the file, next to the built code. */
   readonly isBuilt: boolean
+  /** The environment that the build tool has recorded. Empty: the top level of a file that has environments. */
+  readonly builtFor?: string | undefined
   readonly build: BuildCommand | undefined
   /** `main`: the main module. Undefined: the project has only assets. */
   readonly bundle: { readonly main: string | undefined }

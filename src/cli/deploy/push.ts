@@ -97,7 +97,10 @@ async function change(
   // Not awaited, because a node that hangs must not delay a rollback.
   const watching = watchResponses(client)
   try {
-    const ask = (question: string): Promise<boolean> => confirm(harmless(question), options.yes)
+    const ask = (question: string): Promise<boolean> => {
+      if (options.yes) say(`${question} Yes (--yes)`)
+      return confirm(harmless(question), options.yes)
+    }
     const output = await withDeadline(options, { isAddressed: () => true, keys }, () =>
       run(access, {
         remark: say,

@@ -107,6 +107,7 @@ class ProjectReader {
     return {
       file,
       isBuilt,
+      builtFor: isBuilt ? builtForOf(selected) : undefined,
       name,
       classes: Object.fromEntries(Array.from(classes, ([own, stored]) => [stored, own])),
       objects: Object.fromEntries(
@@ -289,6 +290,12 @@ class ProjectReader {
   #problemAt(list: Problems, path: KeyPath, message: string): void {
     list.addAt(this.#document.file, this.#document.locate(path), message, path)
   }
+}
+
+function builtForOf(settings: Readonly<Record<string, unknown>>): string | undefined {
+  const { targetEnvironment, definedEnvironments } = settings
+  if (typeof targetEnvironment === 'string' && targetEnvironment !== '') return targetEnvironment
+  return isEmpty(definedEnvironments) ? undefined : ''
 }
 
 function assetsOf({ assets }: Wrangler, folder: string): AssetSettings | undefined {

@@ -1,5 +1,4 @@
 /** What all parts of a push or rollback are given. */
-import type { Manifest } from '../shared/manifest.ts'
 import type { BeforePlan } from './before.ts'
 import type { OwnerTest } from './owner-check.ts'
 import type { Packed } from './pack.ts'
@@ -28,6 +27,4 @@ export interface Plan {
   readonly goesBack?: boolean
   readonly before?: BeforePlan | undefined
   readonly check?: OwnerTest | undefined
-  /** The lines to show before any file travels. `before`: the accepted release, if a member has it. */
-  readonly warnings?: (before: Manifest | undefined) => readonly string[]
 }

@@ -10,9 +10,9 @@ import type { Plan, Tools } from './change-terms.ts'
 import { runCheck } from './check-process.ts'
 import { Cluster, type Command } from './cluster.ts'
 import { commitOf } from './git.ts'
+import { unlistedText } from './ignored-files.ts'
 import { pack } from './pack.ts'
 import { readProjectSettings } from './project-settings.ts'
-import { environmentLines, ignoredLines, staleLines } from './surprises.ts'
 import {
   commandText,
   type HistoryRow,
@@ -23,6 +23,8 @@ import {
   migratedText,
   sizeText,
 } from './texts.ts'
+
+export { firstIgnoreFile } from './ignored-files.ts'
 
 export interface Access {
   /** The admin port of any member. */
@@ -59,7 +61,7 @@ export async function dryRun(
     .map(([path]) => path)
   const leftOut = packed.leftOut.map(([path, why]) => ({ path, why }))
   const lines = leftOut.map(({ path, why }) => `left out: ${path} (${why})`)
-  const warnings = [...ignoredLines(settings, packed, undefined), ...environmentLines(settings)]
+  const refusal = unlistedText(settings, packed)
   const before = settings.before && beforeMode !== 'skip' ? commandText(settings.before) : undefined
   const check = settings.check && trialMs !== 0 ? commandText(settings.check) : undefined
   const commands = [
@@ -67,8 +69,9 @@ export async function dryRun(
     ...(check ? [`push.check would run on this computer: ${check}`] : []),
   ]
   return {
-    data: { release: packed.release, files, leftOut, before, check },
-    text: [...files, ...lines, ...warnings, ...commands, sizeText(packed)].join('\n'),
+    data: { release: packed.release, files, leftOut, before, check, refusal },
+    text: [...files, ...lines, ...commands, sizeText(packed), refusal ?? []].flat().join('\n'),
+    hasFailed: refusal !== undefined,
   }
 }
 
@@ -81,7 +84,9 @@ export async function push(
   // The command often runs on a machine of the cluster.
   lowerPriority()
   const packed = pack(settings, access.keys)
-  const output = await change({ kind: 'push', ...options }, access, tools, (ledger) => {
+  const unlisted = unlistedText(settings, packed)
+  if (unlisted !== undefined) refuse(unlisted)
+  const output = await change({ kind: 'push', ...options }, access, tools, () => {
     for (const line of [sizeText(packed), ...leftOutLines(packed)]) tools.remark(line)
     const commit = commitOf(packed.folder)
     const { before, check, folder: cwd } = settings
@@ -98,11 +103,6 @@ export async function push(
               run: (timeoutMs, signal) =>
                 runCheck({ command: check, cwd, keys: access.keys, timeoutMs }, signal),
             },
-      warnings: (running) => [
-        ...ignoredLines(settings, packed, running),
-        ...staleLines(packed, commit, ledger),
-        ...environmentLines(settings),
-      ],
       trialMs: trialMs ?? (settings.setsTrial ? 'configured' : undefined),
     }
   })

@@ -8,6 +8,7 @@ import type { Tools } from './change-terms.ts'
 import type { Reached } from './cluster.ts'
 import type { Packed } from './pack.ts'
 import type { Staging } from './staging.ts'
+import { environmentRisk, staleRisk } from './surprises.ts'
 import { changeLines } from './texts.ts'
 
 /** A member ends a fetch when its peer falls silent, and the heartbeats notice a silent member. */
@@ -26,10 +27,9 @@ export class Delivery {
   }
 
   async deliver(): Promise<void> {
-    const { release, packed, warnings } = this.#staging.plan
+    const { release, packed } = this.#staging.plan
     const { remark, signal } = this.#tools
     this.#before = await this.#manifestOf(this.#staging.cluster.ledger.accepted)
-    for (const line of warnings?.(this.#before) ?? []) remark(line)
     const deliver = async (member: Reached): Promise<void> => {
       if (packed) return this.#send(member, packed)
       const { warning } = await member.client.call('fetch', this.#staging.push, NO_TIME_LIMIT)
@@ -66,9 +66,9 @@ export class Delivery {
   }
 
   async check(): Promise<void> {
-    const { members } = this.#staging.cluster
+    const { members, ledger } = this.#staging.cluster
     const { remark, confirm, signal } = this.#tools
-    const { release, packed } = this.#staging.plan
+    const { release, packed, commit } = this.#staging.plan
     // A running member of 0.9.0 expects `knowsPushCommands`.
     const input = { ...this.#staging.push, isRollback: !packed, knowsPushCommands: true }
     const check = ({ client }: Reached) => client.call('check', input, LONG_STEP_MS)
@@ -84,6 +84,7 @@ export class Delivery {
     signal.throwIfAborted()
     const losses = [...new Set(all.flatMap((each) => each.losses))]
     const risks = [
+      ...(packed ? [staleRisk(packed, commit, ledger), environmentRisk(all)] : []),
       losses.length > 0 &&
         `This removes ${losses.join(', ')}, which had traffic in the last 15 minutes.`,
       all.some(({ hasLostDirectory }) => hasLostDirectory) &&

@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto'
 import * as fs from 'node:fs'
 import { dirname, join, posix, relative, resolve, sep } from 'node:path'
-import ignore from 'ignore'
+import ignore, { type Ignore } from 'ignore'
 import { readTextSync } from '../../base/text.ts'
 import {
   checkLimits,
@@ -17,9 +17,10 @@ import { isOwn, isWithin, type ProjectSettings } from './project-settings.ts'
 import { KeySearch, secretByName } from './secrets.ts'
 import { SparePackages } from './spare-packages.ts'
 
-const IGNORE_FILE = '.ariesignore'
+export const IGNORE_FILE = '.ariesignore'
 const ALWAYS_LEFT_OUT: readonly (readonly [RegExp, string])[] = [
   [/(?:^|\/)\.git$/, 'Git'],
+  [/(?:^|\/)(?:\.DS_Store|Thumbs\.db)$/, 'a file manager'],
   [/(?:^|\/)(?:\.aries|\.wrangler\/(?:state|tmp)|node_modules\/\.cache)$/, 'data'],
   [
     /^(?:node_modules\/(?:\.bin\/|\.pnpm\/)?aries(?:@[^/]*)?|aries[-_]\d[^/]*\.(?:tgz|deb))$/,
@@ -42,9 +43,9 @@ export interface Packed {
 export function pack(settings: ProjectSettings, keys: readonly string[]): Packed {
   const pathOf = (file: string): string => slashed(relative(settings.folder, file))
   const named = new Map(Array.from(settings.leftOut, ([file, why]) => [pathOf(file), why]))
-  const isIgnored = ignoreRulesIn(settings.folder)
+  const rules = ignoreRulesIn(settings.folder)
   const whyLeftOut: WhyLeftOut = (path, isFolder) =>
-    isIgnored(path, isFolder) ? IGNORE_FILE : named.get(path)
+    rules.ignores(isFolder ? `${path}/` : path) ? IGNORE_FILE : named.get(path)
   const folder = fs.realpathSync.native(settings.folder)
   const packages = new SparePackages(folder, settings)
   const walk = new Walk(folder, whyLeftOut, new KeySearch(keys), packages)
@@ -231,12 +232,10 @@ function inOrder<T extends readonly [path: string, ...unknown[]]>(list: readonly
 }
 
 /** The ignore file has the syntax of `.gitignore`, in which the path of a folder ends with a slash. */
-function ignoreRulesIn(folder: string): (path: string, isFolder: boolean) => boolean {
+export function ignoreRulesIn(folder: string): Ignore {
   const file = join(folder, IGNORE_FILE)
-  if (!fs.existsSync(file)) return () => false
   const rules = ignore({ ignorecase: false, allowRelativePaths: true })
-  rules.add(readTextSync(file, 'lines'))
-  return (path, isFolder) => rules.ignores(isFolder ? `${path}/` : path)
+  return fs.existsSync(file) ? rules.add(readTextSync(file, 'lines')) : rules
 }
 
 function slashed(path: string): string {

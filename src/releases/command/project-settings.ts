@@ -19,7 +19,11 @@ import { refuse } from '../shared/manifest.ts'
 /** The settings that name a part of the project. */
 const PARTS =
   /^(?:map|cloudflare|jobs\.folders\.\d+|(?:routes|listeners|classes|schedules)\.[^.]+\.(?:task|worker|files?|tryFiles))$/
-const SERVED = /^routes\.\d+\.(?:files|tryFiles)$/
+/** The other settings that name a file for the machines. */
+const FILES = /\.(?:ca|cert|basic\.file|errorPages\.[^.]+)$/
+const COMMANDS = /^(?:(?:routes|backends)\.[^.]+\.command|push\.before)(?:\.\d+)?$/
+/** A word of a command that is written as a path, as in `node dist/main.js`. */
+const PATH_WORD = /[^\s'"=;&|<>]*[./][^\s'"=;&|<>]*/g
 const PRIVATE_KEYS = /^keyFile$|^(?:certificate|.*\.tls|.*\.certificates\.\d+)\.key$/
 const SECRETS = /^key(?:\.\d+)?$|^admin\.password$|\.(?:sticky\.secret|externalAccount\.key)$/
 
@@ -38,8 +42,8 @@ export interface ProjectSettings {
   readonly mapFile: string | undefined
   /** The wrangler file of a Cloudflare project. */
   readonly projectFile: string | undefined
-  /** Absolute paths. The folder of the whole project does not count. */
-  readonly servedFolders: readonly string[]
+  /** The absolute paths of the files and folders that the configuration and the project file name. */
+  readonly named: readonly string[]
   /** By absolute path: why a file or folder stays out of the release. */
   readonly leftOut: ReadonlyMap<string, string>
   /** `push.linkedFolders`. */
@@ -65,10 +69,12 @@ export async function readProjectSettings(configFile: string): Promise<ProjectSe
   const absolute = (path: string): string =>
     resolve(dirname(configFile), interpolate(path, process.env).text)
   const leftOut = new Map<string, string>()
-  const served: string[] = []
+  const parts = [configFile]
   for (const [path, text] of textsIn(document.data)) {
     const name = path.join('.')
-    if (SERVED.test(name)) served.push(absolute(text))
+    if (PARTS.test(name) || FILES.test(name)) parts.push(absolute(text))
+    if (COMMANDS.test(name))
+      parts.push(...(text.match(PATH_WORD) ?? []).map((word) => resolve(folder, word)))
     // What is left without the variables. A default counts.
     const literal = interpolate(text, {}).text.trim()
     const [, inUser, inQuery] = URL_PASSWORD.exec(literal) ?? []
@@ -100,14 +106,15 @@ export async function readProjectSettings(configFile: string): Promise<ProjectSe
   const projectFile =
     typeof named === 'string' ? namedProjectFile(absolute(named), configFile) : undefined
   if (projectFile)
-    served.push(...(await (await loadPlatform()).servedFolders(projectFile, process.env)))
+    parts.push(...(await (await loadPlatform()).namedPaths(projectFile, process.env)))
   const map = document.setting('map')
+  const mapFile = absolute(typeof map === 'string' ? map : './cluster.yaml')
   return {
     folder,
     configFile,
     projectFile,
-    servedFolders: served.filter((each) => !isWithin(each, folder)),
-    mapFile: absolute(typeof map === 'string' ? map : './cluster.yaml'),
+    named: [...parts, mapFile],
+    mapFile,
     leftOut,
     hasCommands,
     linked,

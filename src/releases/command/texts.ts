@@ -11,7 +11,7 @@ import { isOwn } from './project-settings.ts'
 const NAMED_MAX = 5
 const SPARE = ['Aries', 'a tool']
 /** Reasons to leave a file out that surprise nobody. */
-const EXPECTED = ['Git', ...SPARE, '.ariesignore']
+const EXPECTED = ['Git', 'a file manager', ...SPARE, '.ariesignore']
 
 type ByMember = ReadonlyMap<{ readonly id: string }, Findings>
 

@@ -114,6 +114,7 @@ async function examine(check: Check): Promise<Checked> {
     ...changes,
     losses: [...changes.losses, ...(await lostFiles(serving, config))],
     storeProblem: getsFirstNodes ? await storeProblemOf(config, check.log) : undefined,
+    environments: role === 'node' ? await environmentsOf(config, before) : undefined,
     hasLostDirectory: check.isRollback && config.hasLostDirectory,
     warnings,
     restartNote: serving && restartNote(role, id, serving.member.started, config),
@@ -329,4 +330,17 @@ function routesOf(config: Config): Map<string, string> {
 function textOf({ file, release = '', codeRelease = '' }: Config, setting: unknown): string {
   const text = JSON.stringify(setting instanceof Map ? [...setting] : setting) ?? ''
   return text.replaceAll(codeRelease, release).replaceAll(projectFolderOf(file), '')
+}
+
+/** A built project needs no `CLOUDFLARE_ENV` on the machines, so without one the running build tells what is wanted. */
+async function environmentsOf(
+  { project }: Config,
+  before: Config | undefined,
+): Promise<Findings['environments']> {
+  if (!project) return undefined
+  const variable = (await currentEnvironment())['CLOUDFLARE_ENV']
+  return {
+    running: variable || (project.isBuilt ? before?.project?.builtFor : ''),
+    built: project.builtFor,
+  }
 }

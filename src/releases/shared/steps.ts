@@ -76,6 +76,11 @@ export interface Findings {
   readonly storeProblem: string | undefined
   /** The release is stored data of 0.7.0 to 0.9.0, and its tasks and workers have had another working directory. */
   readonly hasLostDirectory?: boolean | undefined
+  /**
+   * Of a node with a Cloudflare project: the environment that it runs, and the one that the build has recorded.
+   * Empty: the top level of the wrangler file. Undefined: not known.
+   */
+  readonly environments?: { running?: string | undefined; built?: string | undefined } | undefined
   readonly warnings: readonly string[]
   readonly restartNote: string | undefined
   /** Of the release's cluster file, and of the one that the member has. */

@@ -1,9 +1,10 @@
 import { cpSync, existsSync } from 'node:fs'
 import { join } from 'node:path'
 import t from 'tap'
+import { aries } from '../../helpers/aries.ts'
 import { freePorts } from '../../helpers/ports.ts'
 import { until } from '../../helpers/until.ts'
-import { Fleet, get, PATIENCE_MS } from './fleet.ts'
+import { Fleet, get, isOk, KEY, PATIENCE_MS } from './fleet.ts'
 
 const fleet = new Fleet(t)
 const [web, front, node, ...ports] = (await freePorts(6)) as [number, number, number, ...number[]]
@@ -92,3 +93,34 @@ t.test(
     t.equal(await get(web, '/'), 'one secret one 4')
   },
 )
+
+t.test('a push asks if it was built for another environment than the nodes run', async (t) => {
+  const push = (env: Record<string, string> = {}) =>
+    aries(['push', '--trial', '0'], { cwd: fleet.project, env: { ARIES_CLUSTER_KEY: KEY, ...env } })
+  const asks = (built: string, running: string) => ({
+    code: 2,
+    stderr: new RegExp(`built with ${built}, but the nodes run with ${running},.*--yes`),
+  })
+  /** As Vite does. */
+  const build = (targetEnvironment?: string): void => {
+    const settings = JSON.parse(project('one')['wrangler.json'])
+    const recorded = { targetEnvironment, definedEnvironments: ['staging', 'live'] }
+    fleet.write({
+      '.wrangler/deploy/config.json': '{ "configPath": "../../wrangler.built.json" }',
+      'wrangler.built.json': JSON.stringify({ ...settings, ...recorded }),
+    })
+  }
+  fleet.write(project('one'))
+  const [staging, live] = ['CLOUDFLARE_ENV=staging', 'CLOUDFLARE_ENV=live']
+  t.match(await push({ CLOUDFLARE_ENV: 'staging' }), asks(staging, 'no CLOUDFLARE_ENV'))
+  build('live')
+  await fleet.push()
+  build('staging')
+  t.match(await push(), asks(staging, live), 'without the variable, the running build counts')
+
+  await fleet.start('a', 'n1', node, { TOKEN: 'secret', CLOUDFLARE_ENV: 'staging' })
+  await until('n1 serves', () => isOk(node, '/readyz'), PATIENCE_MS)
+  t.match(await push(), { code: 0 })
+  build()
+  t.match(await push(), asks('no CLOUDFLARE_ENV', staging))
+})

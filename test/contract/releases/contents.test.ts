@@ -174,41 +174,34 @@ t.test('a package that pnpm shares with Aries travels under an alias, too', asyn
   t.ok(packages.includes('schema'), 'its link travels')
 })
 
-t.test(
-  'a Cloudflare project of pnpm keeps the way to its esbuild, and names its environment',
-  async (t) => {
-    const at = (name: string, inside = name): string => `.pnpm/${inside}@1/node_modules/${name}`
-    const links = [
-      ['aries', at('aries')],
-      ['wrangler', at('wrangler')],
-      [at('ws', 'aries'), at('ws')],
-      [at('esbuild', 'wrangler'), at('esbuild')],
-      [at('workerd', 'wrangler'), at('workerd')],
-    ]
-    const folder = projectWith(
-      t,
-      {
-        'config/aries.yaml': `${CONFIG['config/aries.yaml']}cloudflare: ..`,
-        'wrangler.json': '{ "$schema": "node_modules/wrangler/config-schema.json", "name": "a" }',
-        'package.json': JSON.stringify({ devDependencies: versions('aries', 'wrangler') }),
-        ...manifests({
-          [at('aries')]: needs('ws'),
-          [at('wrangler')]: needs('esbuild', 'workerd'),
-          [at('ws')]: {},
-          [at('esbuild')]: {},
-          [at('workerd')]: {},
-        }),
-      },
-      Object.fromEntries(links.map((link) => link.map((path) => `node_modules/${path}`))),
-    )
-    const needed = [at('esbuild'), at('esbuild', 'wrangler'), at('wrangler'), 'wrangler']
-    t.same(await packagesOf(folder), needed)
-    t.match(
-      await dryRun(folder, { CLOUDFLARE_ENV: 'staging' }),
-      'CLOUDFLARE_ENV=staging applies only',
-    )
-  },
-)
+t.test('a Cloudflare project of pnpm keeps the way to its esbuild', async (t) => {
+  const at = (name: string, inside = name): string => `.pnpm/${inside}@1/node_modules/${name}`
+  const links = [
+    ['aries', at('aries')],
+    ['wrangler', at('wrangler')],
+    [at('ws', 'aries'), at('ws')],
+    [at('esbuild', 'wrangler'), at('esbuild')],
+    [at('workerd', 'wrangler'), at('workerd')],
+  ]
+  const folder = projectWith(
+    t,
+    {
+      'config/aries.yaml': `${CONFIG['config/aries.yaml']}cloudflare: ..`,
+      'wrangler.json': '{ "$schema": "node_modules/wrangler/config-schema.json", "name": "a" }',
+      'package.json': JSON.stringify({ devDependencies: versions('aries', 'wrangler') }),
+      ...manifests({
+        [at('aries')]: needs('ws'),
+        [at('wrangler')]: needs('esbuild', 'workerd'),
+        [at('ws')]: {},
+        [at('esbuild')]: {},
+        [at('workerd')]: {},
+      }),
+    },
+    Object.fromEntries(links.map((link) => link.map((path) => `node_modules/${path}`))),
+  )
+  const needed = [at('esbuild'), at('esbuild', 'wrangler'), at('wrangler'), 'wrangler']
+  t.same(await packagesOf(folder), needed)
+})
 
 t.test('all packages travel with a `push.before`, which may start any of them', async (t) => {
   const folder = projectWith(t, {

@@ -5,6 +5,7 @@
 import { readdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import t, { type Test } from 'tap'
+import { firstIgnoreFile } from '../../../src/releases/command/ignored-files.ts'
 import { Site } from '../../contract/commands/site.ts'
 import { inOwnNetwork } from '../../helpers/machines.ts'
 import { until } from '../../helpers/until.ts'
@@ -39,6 +40,8 @@ function write(name: Name, version: Version, linkedFolders = ['.next/cache']): v
   for (const file of readdirSync(fleet.project))
     if (file !== 'config') rmSync(join(fleet.project, file), { recursive: true })
   copyVersion(name, version, fleet.project)
+  // As `aries init` does.
+  fleet.write(firstIgnoreFile(fleet.project))
   const isNext = name === 'next'
   // A page of one release needs its scripts while the copies of another release serve, too.
   const scripts = { path: '/_next/static/*', files: '../.next/static' }
