@@ -61,6 +61,11 @@ export function routeLabel(route: Route, order: number): string {
   return `routes[${positionOf(route, order)}] (${route.path})`
 }
 
+/** A route with `file`. */
+export function isForOneFile({ rewrite, index }: Extract<Route, { files: string }>): boolean {
+  return rewrite === `/${encodeURIComponent(index)}`
+}
+
 /** The values of a setting that takes one or a list. */
 export function listOf<T>(value: T | readonly T[] | undefined): readonly T[] {
   return value === undefined ? [] : ([value].flat() as T[])

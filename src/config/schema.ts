@@ -187,6 +187,8 @@ type WithOnePath<T> = T extends unknown
       position?: number
       /** See `nameOfRoute`. */
       name?: string
+      /** Only clients with a certificate reach it, although the front has other clients, too. */
+      needsCertificate?: true
     }
   : never
 

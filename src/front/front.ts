@@ -17,6 +17,7 @@ import type { Logger } from '../base/log.ts'
 import { setReplacedBytes } from '../base/memory-budget.ts'
 import { threadsByDefault } from '../base/resources.ts'
 import type { World } from '../base/world.ts'
+import { privatePathsOf } from '../config/private-paths.ts'
 import { usesAcme } from '../config/routes.ts'
 import type { Config } from '../config/schema.ts'
 import { withStickyNames } from '../config/upstream-names.ts'
@@ -566,6 +567,7 @@ export class Front {
       front: config.front,
       accessLog: config.accessLog,
       pushedFiles: config.pushedFiles,
+      privatePaths: privatePathsOf(config),
       bodyLimits: {
         task:
           config.pool.bodyBytesMax === undefined

@@ -49,7 +49,7 @@ t.test('a listing lets other calls to its folder pass', async (t) => {
   const folder = t.testdir()
   for (let i = 0; i < 100; i++) writeFileSync(join(folder, `${i}.txt`), '')
   const ends = [
-    new FolderListings().list(folder, [folder], '/share').then(() => 'listing'),
+    new FolderListings().list(folder, { root: folder }, '/share').then(() => 'listing'),
     inFolder('/share', async () => 'other'),
   ]
   t.equal(await Promise.race(ends), 'other')

@@ -1,6 +1,6 @@
 import t from 'tap'
+import { RouteIndex } from '../../src/config/route-index.ts'
 import { fillTemplate, PathPattern, unknownNames } from '../../src/config/text/path-pattern.ts'
-import { RouteIndex } from '../../src/front/routes/route-index.ts'
 import { RouteTable } from '../../src/front/routes/routes.ts'
 import { spellingOf } from '../../src/route/path-spelling.ts'
 import { requestHead } from './stubs.ts'

@@ -20,7 +20,6 @@ import { acceptsReleases, loadServedConfig } from '../members/releases.ts'
 import { type ConfigOptions, configFileOf, mapFileOf } from '../terminal/options.ts'
 import { print, printJson, remark } from '../terminal/output.ts'
 import { becomeUser } from './become-user.ts'
-import { gapWarnings } from './gaps.ts'
 import { heapLines } from './heap.ts'
 import { loadModules } from './modules.ts'
 import { routeWarnings } from './routes.ts'
@@ -157,7 +156,6 @@ export async function check(options: CheckOptions): Promise<void> {
       ...(await missingPrograms(config)).map((problem) => `on this machine, ${problem}`),
       ...routeWarnings(config),
       ...valueWarnings,
-      ...gapWarnings(config),
       ...virtualAddressWarnings(config),
       ...(await missingFiles(config)),
       ...(serviceUser === undefined ? [] : sandboxWarnings(config)),

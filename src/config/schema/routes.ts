@@ -123,6 +123,12 @@ const routeBase = {
     .describe(
       'Matches only requests that have these query parameters with these values; `*` matches any value, and `{ regex: … }` is a regular expression.',
     ),
+  public: z
+    .boolean()
+    .optional()
+    .describe(
+      'Says that the route is meant to serve clients without the guards of other routes to the same place, and without a client certificate that another listener requires. Its own guards still apply. Absent: a configuration with such a gap is refused.',
+    ),
 }
 
 const forwarding = optionKeys('forwarding')

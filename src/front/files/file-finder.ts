@@ -3,6 +3,8 @@ import { access, constants, realpath, stat } from 'node:fs/promises'
 import { dirname, join, relative, sep } from 'node:path'
 import { inFolder, isCongested } from '../../base/file-calls.ts'
 import { limitError } from '../../base/limits.ts'
+import type { IsPrivate } from '../../base/private-files.ts'
+import type { RealPaths } from '../../base/real-paths.ts'
 import { DEV } from '../../config/running.ts'
 import type { FilesConfig } from '../../config/schema/files.ts'
 import type { PushedFiles } from '../../config/schema/push.ts'
@@ -25,6 +27,8 @@ export interface FoundFile {
   readonly kind: 'file'
   /** The real path, without links. */
   readonly path: string
+  /** Its own name in the served folder, which begins with `/`. */
+  readonly name: string
   /** The real paths of the precompressed files. */
   readonly compressed: ReadonlyMap<Coding, string>
 }
@@ -32,33 +36,44 @@ export interface FoundFile {
 interface FoundFolder {
   readonly kind: 'folder'
   readonly path: string
+  readonly name: string
 }
 
 /** A folder without an index that may be listed. The paths are real ones. */
 interface ListedFolder {
   readonly kind: 'listed'
   readonly path: string
-  readonly roots: Roots
+  readonly name: string
+  readonly bounds: Bounds
 }
 
-/** The real paths of the served folder, and of the linked folders of a release that lie in it. */
-export type Roots = readonly [served: string, ...linked: string[]]
+/** What a folder may serve. */
+export interface Bounds {
+  /** The real path of the served folder. */
+  readonly root: string
+  /** The linked folders of a release that lie in it: the name of each in the folder, and its real path. */
+  readonly linked?: readonly (readonly [name: string, real: string])[]
+  readonly isPrivate?: IsPrivate | undefined
+}
 
-export type Found = FoundFile | FoundFolder | ListedFolder | undefined
+export type FoundContent = FoundFile | ListedFolder
+export type Found = FoundContent | FoundFolder | undefined
 
 export type FinderConfig = Pick<FilesConfig, 'files' | 'index' | 'extensions' | 'browse'> & {
   /** Of the route. */
   readonly position?: number | undefined
 }
 
-/** Finds the files of one folder. Never leaves it, not even through links. */
+/** Finds the files of one folder. Never leaves it, not even through links, and finds no file of Aries itself. */
 export class FileFinder {
   readonly #config: FinderConfig
   readonly #pushed: PushedFiles | undefined
+  readonly #private: RealPaths<IsPrivate> | undefined
   readonly #copies = new PrecompressedCheck()
   readonly #cache = new Map<string, { readonly untilMs: number; found: Found | Promise<Found> }>()
 
-  constructor(config: FinderConfig, pushed?: PushedFiles) {
+  constructor(config: FinderConfig, pushed?: PushedFiles, privateFiles?: RealPaths<IsPrivate>) {
+    this.#private = privateFiles
     this.#pushed = pushed
     this.#config = config
   }
@@ -76,7 +91,8 @@ export class FileFinder {
       const why = 'too many requests wait for the file system of this route'
       return Promise.reject(limitError('fixed.fileCalls', 'ARIES_E_OVERLOADED', why))
     }
-    const found = inFolder(files, () => this.#find(path))
+    const lookUp = (isPrivate?: IsPrivate) => inFolder(files, () => this.#find(path, isPrivate))
+    const found = this.#private?.current().then(lookUp) ?? lookUp()
     if (path.length > CACHED_PATH_LENGTH_MAX) return found
     if (this.#cache.size >= CACHED_MAX) this.#cache.clear()
     const next: { readonly untilMs: number; found: Found | Promise<Found> } = {
@@ -98,37 +114,46 @@ export class FileFinder {
     return this.#pushed !== undefined && isBelow(path, dirname(this.#pushed.root))
   }
 
-  async #find(path: string): Promise<Found> {
+  async #find(path: string, isPrivate: IsPrivate | undefined): Promise<Found> {
     const name = nameOf(path)
     if (name === undefined) return undefined
-    const own = await this.#findOwn(name).catch(() => undefined)
-    return own ?? this.#findInOtherRelease(name).catch(() => undefined)
+    const own = await this.#findOwn(name, isPrivate).catch(() => undefined)
+    return own ?? this.#findInOtherRelease(name, isPrivate).catch(() => undefined)
   }
 
-  async #findOwn(name: string): Promise<Found> {
+  async #findOwn(name: string, isPrivate: IsPrivate | undefined): Promise<Found> {
     const { files, index, extensions = [], browse } = this.#config
     // The folder may be a link that a deploy replaces.
     const root = await realpath(files)
     const links = this.#pushed?.links.filter((link) => isBelow(link, root)) ?? []
-    const linked = await Promise.all(links.map((link) => realpath(link).catch(() => root)))
-    const roots: Roots = [root, ...linked]
+    const linked = await Promise.all(
+      links.map(
+        async (link) => [relative(root, link), await realpath(link).catch(() => root)] as const,
+      ),
+    )
+    const bounds: Bounds = { root, linked, isPrivate }
     if (name.endsWith('/')) {
-      const found = await this.#lookUp(roots, join(name, index))
+      const found = await this.#lookUp(bounds, join(name, index))
       if (found?.kind === 'file') return found
-      const folder = browse ? await this.#lookUp(roots, name) : undefined
-      return folder?.kind === 'folder' ? { kind: 'listed', path: folder.path, roots } : undefined
+      const folder = browse ? await this.#lookUp(bounds, name) : undefined
+      return folder?.kind === 'folder'
+        ? { kind: 'listed', path: folder.path, name: join(folder.name, '/'), bounds }
+        : undefined
     }
-    const found = await this.#lookUp(roots, name)
+    const found = await this.#lookUp(bounds, name)
     if (found?.kind === 'file') return found
     // A page comes before the folder: sites have `blog.html` beside `blog/`, with a page for each post.
     for (const extension of extensions) {
-      const page = await this.#lookUp(roots, `${name}.${extension}`)
+      const page = await this.#lookUp(bounds, `${name}.${extension}`)
       if (page?.kind === 'file') return page
     }
     return found
   }
 
-  async #findInOtherRelease(name: string): Promise<FoundFile | undefined> {
+  async #findInOtherRelease(
+    name: string,
+    isPrivate: IsPrivate | undefined,
+  ): Promise<FoundFile | undefined> {
     const { files, position } = this.#config
     const pushed = this.#pushed
     if (!pushed?.keepAssetsMs || lookOf(join(files, name)) === 'none') return undefined
@@ -136,7 +161,8 @@ export class FileFinder {
     if (!route?.files) return undefined
     for (const { root, routes, assets } of await otherReleases(pushed)) {
       const folder = await realpath(join(root, route.files.folder)).catch(() => undefined)
-      const found = folder === undefined ? undefined : await this.#lookUp([folder], name)
+      const found =
+        folder === undefined ? undefined : await this.#lookUp({ root: folder, isPrivate }, name)
       const isAsset = found?.kind === 'file' && assets.has(relative(root, found.path))
       if (isAsset && gaveAlike(routes, pushed.routes, route, name)) return found
     }
@@ -144,15 +170,17 @@ export class FileFinder {
   }
 
   /** The file or folder with this name; undefined if there is none that may be served. */
-  async #lookUp(roots: Roots, name: string): Promise<FoundFile | FoundFolder | undefined> {
+  async #lookUp(bounds: Bounds, name: string): Promise<FoundFile | FoundFolder | undefined> {
     try {
-      const real = await realpath(join(roots[0], name))
-      if (!isWithin(real, roots)) return undefined
-      const found = await stat(real)
-      if (found.isDirectory()) return { kind: 'folder', path: real }
+      const real = await realpath(join(bounds.root, name))
+      const own = await servedAs(real, bounds)
+      if (own === undefined) return undefined
+      const found = own.stats
+      if (found.isDirectory()) return { kind: 'folder', path: real, name: own.name }
       if (!found.isFile()) return undefined
       await access(real, constants.R_OK)
-      return { kind: 'file', path: real, compressed: await this.#compressedOf(real, found, roots) }
+      const compressed = await this.#compressedOf(real, found, bounds)
+      return { kind: 'file', path: real, name: own.name, compressed }
     } catch {
       return undefined
     }
@@ -161,7 +189,7 @@ export class FileFinder {
   async #compressedOf(
     path: string,
     stats: Stats,
-    roots: Roots,
+    bounds: Bounds,
   ): Promise<ReadonlyMap<Coding, string>> {
     const found = new Map<Coding, string>()
     const original = { path, stats, isPushed: this.isPushed(path) }
@@ -169,7 +197,7 @@ export class FileFinder {
       CODINGS.map(async (coding) => {
         try {
           const real = await realpath(path + ENDINGS[coding])
-          if (!isWithin(real, roots)) return
+          if ((await servedAs(real, bounds)) === undefined) return
           await access(real, constants.R_OK)
           if (await this.#copies.isCurrent(original, real, coding)) found.set(coding, real)
         } catch {
@@ -179,6 +207,22 @@ export class FileFinder {
     )
     return found
   }
+}
+
+/** The name in the folder of what has the real path `real`. Undefined if it must not be served. */
+export async function servedAs(
+  real: string,
+  { root, linked = [], isPrivate }: Bounds,
+): Promise<{ name: string; stats: Stats } | undefined> {
+  const within = [['', root] as const, ...linked].find(([, folder]) => isWithin(real, [folder]))
+  if (within === undefined) return undefined
+  const stats = await stat(real)
+  if (isPrivate?.(real, stats, root)) return undefined
+  return { name: join('/', within[0], relative(within[1], real)), stats }
+}
+
+export function encodeName(name: string): string {
+  return name.split('/').map(encodeURIComponent).join('/')
 }
 
 /** The name of the file in its folder; undefined for names that are not served. */

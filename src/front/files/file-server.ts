@@ -7,6 +7,8 @@ import type { HeaderReader } from '../../base/file-conditions.ts'
 import { FileContents } from '../../base/file-contents.ts'
 import { limitError } from '../../base/limits.ts'
 import { isLocal } from '../../base/local-disks.ts'
+import type { IsPrivate } from '../../base/private-files.ts'
+import type { RealPaths } from '../../base/real-paths.ts'
 import type { FilesConfig } from '../../config/schema/files.ts'
 import type { PushedFiles } from '../../config/schema/push.ts'
 import { acceptedCodings, type Coding } from '../../route/codings.ts'
@@ -15,7 +17,14 @@ import { fieldLines } from '../plan/field-lines.ts'
 import type { FileAnswer, FileRequest, ServedFolder } from '../plan/file-answer.ts'
 import type { Target } from '../plan/target.ts'
 import { FileCache } from './file-cache.ts'
-import { FileFinder, type FinderConfig, type Found, type FoundFile } from './file-finder.ts'
+import {
+  encodeName,
+  FileFinder,
+  type FinderConfig,
+  type Found,
+  type FoundContent,
+  type FoundFile,
+} from './file-finder.ts'
 import { type Entry, FolderListings, listingPage } from './folder-listing.ts'
 import { headOf, ServedFile } from './served-file.ts'
 
@@ -37,9 +46,13 @@ export class FileServer implements ServedFolder {
   readonly #listings = new FolderListings()
   readonly #mime: typeof Mime
 
-  constructor(config: FilesConfig & FinderConfig, pushed: PushedFiles | undefined) {
+  constructor(
+    config: FilesConfig & FinderConfig,
+    pushed: PushedFiles | undefined,
+    privateFiles: RealPaths<IsPrivate>,
+  ) {
     this.#config = config
-    this.#finder = new FileFinder(config, pushed)
+    this.#finder = new FileFinder(config, pushed, privateFiles)
     // Load the table of types only when a route uses it.
     this.#mime = (require('mime') as { default: typeof Mime }).default
   }
@@ -51,6 +64,19 @@ export class FileServer implements ServedFolder {
       found?.kind === 'file' && !SERVER_SCRIPT.test(found.path)
     const found = this.#finder.find(path)
     return found instanceof Promise ? found.then(isFile) : isFile(found)
+  }
+
+  /** What a request for `path` may get. */
+  contentOf(path: string): FoundContent | undefined | Promise<FoundContent | undefined> {
+    const { fallback } = this.#config
+    const contentOf = (found: Found) => (found?.kind === 'folder' ? undefined : found)
+    const orFallback = (found: Found) => {
+      if (found !== undefined || fallback === undefined) return contentOf(found)
+      const page = this.#finder.find(encodeName(`/${fallback}`))
+      return page instanceof Promise ? page.then(contentOf) : contentOf(page)
+    }
+    const found = this.#finder.find(path)
+    return found instanceof Promise ? found.then(orFallback) : orFallback(found)
   }
 
   answer(request: FileRequest, hasEdits: boolean): FileAnswer | Promise<FileAnswer> {
@@ -86,7 +112,7 @@ export class FileServer implements ServedFolder {
     }
     if (found?.kind === 'listed') {
       const entries = await this.#listings
-        .list(found.path, found.roots, this.#config.files)
+        .list(found.path, found.bounds, this.#config.files)
         .catch(() => undefined)
       return entries === undefined
         ? refusal(request, 'ARIES_E_NO_FILE', NO_FILE)
@@ -116,7 +142,7 @@ export class FileServer implements ServedFolder {
     const { fallback } = this.#config
     if (fallback === undefined) return undefined
     if (hasExtension && fields.list('accept')?.includes('text/html') !== true) return undefined
-    const found = await this.#finder.find(encodePath(`/${fallback}`))
+    const found = await this.#finder.find(encodeName(`/${fallback}`))
     return found?.kind === 'file' ? found : undefined
   }
 
@@ -216,10 +242,6 @@ function withBody(method: string, status: number, lines: string, text: string): 
   const body = Buffer.from(text)
   const response = headOf(status, lines, body.length)
   return method === 'HEAD' ? { response } : { response, body }
-}
-
-function encodePath(path: string): string {
-  return path.split('/').map(encodeURIComponent).join('/')
 }
 
 /** Wraps the folder as a target for the engine. */

@@ -1,11 +1,11 @@
 /** The list of a folder's files: `browse` of a route. */
 import { constants, type Dirent } from 'node:fs'
-import { access, opendir, realpath, stat } from 'node:fs/promises'
+import { access, opendir, realpath } from 'node:fs/promises'
 import { join } from 'node:path'
 import { html } from '../../admin/html.ts'
 import { bytes } from '../../admin/text.ts'
 import { inFolder } from '../../base/file-calls.ts'
-import { CACHE_MS, isWithin, type Roots } from './file-finder.ts'
+import { type Bounds, CACHE_MS, servedAs } from './file-finder.ts'
 
 /** Further files of a folder are not listed. */
 const ENTRIES_MAX = 10_000
@@ -27,21 +27,25 @@ export class FolderListings {
   >()
 
   /** `folder`: a real path. `served`: the folder of the route. Rejects if this user cannot read the folder. */
-  list(folder: string, roots: Roots, served: string): Promise<readonly Entry[]> {
+  list(folder: string, bounds: Bounds, served: string): Promise<readonly Entry[]> {
     const nowMs = performance.now()
     const cached = this.#cache.get(folder)
     if (cached !== undefined && cached.untilMs > nowMs) return cached.entries
-    const entries = entriesOf(folder, roots, served)
+    const entries = entriesOf(folder, bounds, served)
     if (this.#cache.size >= CACHED_MAX) this.#cache.clear()
     this.#cache.set(folder, { untilMs: nowMs + CACHE_MS, entries })
     return entries
   }
 }
 
-async function entriesOf(folder: string, roots: Roots, served: string): Promise<readonly Entry[]> {
+async function entriesOf(
+  folder: string,
+  bounds: Bounds,
+  served: string,
+): Promise<readonly Entry[]> {
   const entries: Entry[] = []
   for await (const found of await inFolder(served, () => opendir(folder))) {
-    const entry = await inFolder(served, () => entryOf(found, folder, roots))
+    const entry = await inFolder(served, () => entryOf(found, folder, bounds))
     if (entry !== undefined) entries.push(entry)
     if (entries.length === ENTRIES_MAX) break
   }
@@ -52,14 +56,15 @@ async function entriesOf(folder: string, roots: Roots, served: string): Promise<
 }
 
 /** Undefined if clients cannot request the file. */
-async function entryOf(found: Dirent, folder: string, roots: Roots): Promise<Entry | undefined> {
+async function entryOf(found: Dirent, folder: string, bounds: Bounds): Promise<Entry | undefined> {
   const { name } = found
   // Names with a backslash are not served either.
   if (name.startsWith('.') || name.includes('\\')) return undefined
   try {
     const path = join(folder, name)
-    if (found.isSymbolicLink() && !isWithin(await realpath(path), roots)) return undefined
-    const state = await stat(path)
+    const state = (await servedAs(found.isSymbolicLink() ? await realpath(path) : path, bounds))
+      ?.stats
+    if (state === undefined) return undefined
     const common = { name, mtime: state.mtime.toUTCString() }
     if (state.isDirectory()) return { ...common, type: 'directory' }
     if (!state.isFile()) return undefined

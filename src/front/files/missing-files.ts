@@ -2,7 +2,7 @@ import { access, constants, opendir, readdir, realpath, stat } from 'node:fs/pro
 import { join } from 'node:path'
 import { EncodingError, readText } from '../../base/text.ts'
 import { pathHint } from '../../config/paths.ts'
-import { routeLabel } from '../../config/routes.ts'
+import { isForOneFile, routeLabel } from '../../config/routes.ts'
 import type { Config, Route } from '../../config/schema.ts'
 import { isBelow, isWithin } from './file-finder.ts'
 
@@ -61,11 +61,6 @@ export async function lacksFiles(route: Route, links: readonly string[] = []): P
     // The folder or the file is missing.
   }
   return true
-}
-
-/** A route with `file`. */
-function isForOneFile({ rewrite, index }: Extract<Route, { files: string }>): boolean {
-  return rewrite === `/${encodeURIComponent(index)}`
 }
 
 async function pathFault(path: string, kind: Kind, source: string): Promise<string | undefined> {

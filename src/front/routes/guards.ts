@@ -2,10 +2,12 @@
  * Finds a protected route whose path a server may take for that of the request, although another route matches the
  * exact spelling: some servers treat `/admin` and `/Admin/x` as paths below `/admin/`. Pure.
  */
+
+import { type IndexedRoute, RouteIndex } from '../../config/route-index.ts'
 import type { PathMatcher, PathParts } from '../../config/text/path-pattern.ts'
 import { canonicalPath } from '../../route/path-spelling.ts'
 import type { RequestHead } from '../../route/request.ts'
-import { hostOf, type IndexedRoute, RouteIndex } from './route-index.ts'
+import { bareHost } from '../../wire/http1/request-head.ts'
 
 /** The parts of a route that decide whether it guards a request. */
 export interface Guarding {
@@ -76,4 +78,9 @@ export class Guards<E extends Guarding> {
     }
     return first
   }
+}
+
+/** The requested host in lower case, without its port and trailing dot. */
+export function hostOf(head: Pick<RequestHead, 'header'>): string {
+  return bareHost(head.header('host') ?? '')
 }

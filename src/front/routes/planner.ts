@@ -3,6 +3,8 @@ import { formatWorkerId, parseWorkerId, type WorkerId } from '../../base/identit
 import { limitError } from '../../base/limits.ts'
 import { MEMORY_FOR, memoryShort } from '../../base/memory-budget.ts'
 import { METHODS } from '../../base/node-http.ts'
+import { type IsPrivate, type PrivatePaths, privateFiles } from '../../base/private-files.ts'
+import type { RealPaths } from '../../base/real-paths.ts'
 import { positionOf } from '../../config/routes.ts'
 import type { PushedFiles } from '../../config/schema/push.ts'
 import type { ConfigFile } from '../../config/schema.ts'
@@ -21,6 +23,7 @@ import { CalledWorkerPicker, CalledWorkers } from '../balance/called-workers.ts'
 import { TaskPicker, TaskTargets } from '../balance/task.ts'
 import { UpstreamPicker } from '../balance/upstreams.ts'
 import { type WorkerBalance, WorkerPicker } from '../balance/worker.ts'
+import type { FoundContent } from '../files/file-finder.ts'
 import { FileServer, filesTarget } from '../files/file-server.ts'
 import { retriedStatusesOf } from '../forward/retries.ts'
 import { countAnswer, type Meters } from '../metrics/meters.ts'
@@ -28,8 +31,10 @@ import type { ShardGates } from '../overload/shard-gates.ts'
 import type { HandOn, Plan, Planner } from '../plan/plan.ts'
 import { chained, phaseOf, RouteSteps } from '../plan/route-steps.ts'
 import type { BodyLimit } from '../plan/target.ts'
+import { type ForwardTimes, reportTimeout, timesOf } from '../plan/time-limits.ts'
 import type { SessionAnswers, WebSocketClients } from '../sessions/websocket-clients.ts'
 import { ConnectRules, OnlyPicker } from './connect.ts'
+import { FileGuards, isRefusal, type Suspects } from './file-guards.ts'
 import { UrlTable } from './public-urls.ts'
 import {
   type CompilerDeps,
@@ -56,6 +61,8 @@ const KNOWN_METHODS: ReadonlySet<string> = new Set(METHODS)
 const COMMON_METHODS = 'GET, HEAD, POST, PUT, PATCH, DELETE, OPTIONS'
 
 const NO_HEADERS: HeaderPairs = []
+/** The headers of an open route may let shared caches keep its files. */
+const PRIVATE: HeaderPairs = [['Cache-Control', 'private']]
 
 /** The largest request body that the targets of each kind of route accept. */
 export type BodyLimits = Readonly<Record<'task' | 'worker', BodyLimit>>
@@ -70,6 +77,16 @@ export interface PlannerInit {
   /** Request headers that describe client certificates. */
   readonly subjectHeaders: readonly string[]
   readonly pushedFiles: PushedFiles | undefined
+  readonly privatePaths: PrivatePaths
+}
+
+/** What all routes with folders share. */
+interface FolderTerms {
+  readonly pushed: PushedFiles | undefined
+  readonly privateFiles: RealPaths<IsPrivate>
+  readonly guards: FileGuards | undefined
+  readonly front: ConfigFile['front']
+  readonly routes: ReadonlyMap<CompiledRoute, PlannedRoute>
 }
 
 type Check = NonNullable<Step['authorize']>
@@ -134,9 +151,16 @@ export class RoutePlanner implements Planner {
     this.#knownSlots = knownSlotsOf(table)
     this.#deps.meters.keepRoutes(new Set(table.routes.map(({ name }) => name)))
     const routes = new Map<CompiledRoute, PlannedRoute>()
+    const folders: FolderTerms = {
+      pushed: init.pushedFiles,
+      privateFiles: privateFiles(init.privatePaths),
+      guards: FileGuards.of(table),
+      front,
+      routes,
+    }
     // The paths and hosts of one route of the file share its queue, limits and caches.
     for (const all of Map.groupBy(table.routes, positionOf).values()) {
-      const planned = this.#compileRoute(all, init, urls)
+      const planned = this.#compileRoute(all, init, urls, folders)
       for (const route of all) routes.set(route, planned)
     }
     const steps = [...routes.values()].flatMap(({ byOption }) => byOption)
@@ -152,8 +176,9 @@ export class RoutePlanner implements Planner {
 
   #compileRoute(
     all: readonly CompiledRoute[],
-    { token, bodyLimits, front, pushedFiles }: PlannerInit,
+    { token, bodyLimits, front }: PlannerInit,
     urls: UrlTable,
+    folders: FolderTerms,
   ): PlannedRoute {
     const route = all[0]!
     const meter = this.#deps.meters.route(route.name)
@@ -168,14 +193,9 @@ export class RoutePlanner implements Planner {
         case 'worker':
           return this.#toWorker(route, steps)
         case 'upstreams':
-          return this.#tryFiles(
-            route,
-            steps,
-            pushedFiles,
-            this.#toUpstreams(route, steps, list, urls),
-          )
+          return this.#tryFiles(route, steps, folders, this.#toUpstreams(route, steps, list, urls))
         case 'files':
-          return this.#toFiles(route, steps, pushedFiles)
+          return this.#toFiles(route, steps, folders)
         case 'redirect':
           return this.#redirect(route, steps)
         case 'respond':
@@ -483,36 +503,36 @@ export class RoutePlanner implements Planner {
   #tryFiles(
     { tryFiles, rewrite, position }: RouteOf<'upstreams'>,
     steps: RouteSteps,
-    pushed: PushedFiles | undefined,
+    folders: FolderTerms,
     otherwise: Serve,
   ): Serve {
     if (tryFiles === undefined) return otherwise
-    const files = new FileServer({ files: tryFiles, index: 'index.html', position }, pushed)
-    const picker = new OnlyPicker(filesTarget(files), this.#deps.stats)
+    const config = { files: tryFiles, index: 'index.html', position }
+    const files = new FileServer(config, folders.pushed, folders.privateFiles)
+    const send = this.#sendFile(files, steps, folders)
     return (head, match, answerHeaders) => {
       const { method, upgrade, target } = head
       const rewritten = rewrite === undefined ? target : fillTemplate(rewrite, match.taken, target)
       const isRead = (method === 'GET' || method === 'HEAD') && upgrade === undefined
       const found = isRead && files.has(pathOf(rewritten))
       const planFor = (isFile: boolean): Plan =>
-        isFile
-          ? { kind: 'forward', steps, picker, answerHeaders, rewritten }
-          : otherwise(head, match, answerHeaders)
+        isFile ? send(head, match, rewritten, answerHeaders) : otherwise(head, match, answerHeaders)
       if (typeof found === 'boolean') return planFor(found)
       return { kind: 'wait', steps, ready: found.then((isFile) => () => planFor(isFile)) }
     }
   }
 
-  #toFiles(route: RouteOf<'files'>, steps: RouteSteps, pushed: PushedFiles | undefined): Serve {
+  #toFiles(route: RouteOf<'files'>, steps: RouteSteps, folders: FolderTerms): Serve {
     const { rewrite } = route
-    const files = new FileServer(route, pushed)
-    const picker = new OnlyPicker(filesTarget(files), this.#deps.stats)
-    return (head, { taken, route: matched }, answerHeaders = NO_HEADERS) => {
+    const files = new FileServer(route, folders.pushed, folders.privateFiles)
+    const send = this.#sendFile(files, steps, folders)
+    return (head, match, answerHeaders = NO_HEADERS) => {
+      const { taken, route: matched } = match
       const { path, target } = head
       if (rewrite !== undefined || isRegexPath(matched.path)) {
         // The folder serves no name with a segment that begins with a dot.
         const rewritten = rewrite === undefined ? target : fillTemplate(rewrite, taken, target)
-        return { kind: 'forward', steps, picker, answerHeaders, rewritten }
+        return send(head, match, rewritten, answerHeaders)
       }
       const rest = taken[REST] ?? ''
       const name =
@@ -531,8 +551,59 @@ export class RoutePlanner implements Planner {
         const headers = [['Location', location] as const, ...answerHeaders]
         return this.#reply({ status: 301, headers, body: '' }, steps)
       }
-      return { kind: 'forward', steps, picker, answerHeaders, rewritten }
+      return send(head, match, rewritten, answerHeaders)
     }
+  }
+
+  /** Plans the answer from a folder, after the checks of a route that guards the file under another name. */
+  #sendFile(files: FileServer, steps: RouteSteps, { guards, routes, front }: FolderTerms) {
+    const times = steps.times ?? timesOf(front)
+    const picker = new OnlyPicker(filesTarget(files), this.#deps.stats)
+    return (head: RequestHead, match: Match, rewritten: string, headers?: HeaderPairs): Plan => {
+      const send: Serve = (_head, _match, answerHeaders) => {
+        return { kind: 'forward', steps, picker, answerHeaders, rewritten }
+      }
+      if (guards === undefined) return send(head, match, headers)
+      const asked = pathOf(rewritten)
+      const planFor = (suspects: Suspects | undefined): Plan => {
+        let guard: CompiledRoute | undefined
+        try {
+          guard = suspects && guards.guardOf(head, match.route, asked, suspects)
+        } catch (thrown) {
+          return this.#fail(toAriesError(thrown), steps)
+        }
+        if (guard === undefined) return send(head, match, headers)
+        if (guard.needsCertificate && head.identity?.login === undefined) {
+          const why = 'this file is only for clients with a certificate'
+          return this.#fail(new AriesError('ARIES_E_CERTIFICATE_REQUIRED', why), steps)
+        }
+        const planned = routes.get(guard)!
+        const serve = isRefusal(guard) ? planned.serve : send
+        const all = [...(headers ?? []), ...PRIVATE]
+        return this.#check(head, match, { ...planned, serve }, planned.checks, all)
+      }
+      const suspectsOf = (found: FoundContent | undefined) =>
+        found && guards.suspectsOf(match.route, found)
+      const found = files.contentOf(asked)
+      const suspects = found instanceof Promise ? found.then(suspectsOf) : suspectsOf(found)
+      if (!(suspects instanceof Promise)) return planFor(suspects)
+      const ready = suspects.then((all) => () => planFor(all))
+      return this.#awaitDisk(ready, steps, times)
+    }
+  }
+
+  #awaitDisk(coming: Promise<() => Plan>, steps: RouteSteps, times: ForwardTimes): Plan {
+    const limit =
+      times.requestTimeoutMs < times.responseTimeoutMs ? 'requestTimeoutMs' : 'responseTimeoutMs'
+    if (!Number.isFinite(times[limit])) return { kind: 'wait', steps, ready: coming }
+    const late = (): Plan => {
+      const message = reportTimeout(times, limit, 'no file could be opened')
+      return this.#fail(new AriesError('ARIES_E_TIMEOUT', message), steps)
+    }
+    const { promise: ready, resolve, reject } = Promise.withResolvers<() => Plan>()
+    const timer = setTimeout(resolve, times[limit], late)
+    void coming.then(resolve, reject).finally(() => clearTimeout(timer))
+    return { kind: 'wait', steps, ready }
   }
 
   #redirect({ status, redirect, anyHost }: RouteOf<'redirect'>, steps: RouteSteps): Serve {

@@ -7,6 +7,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { formatAddress } from '../../base/address.ts'
 import { AriesError } from '../../base/errors.ts'
+import { type IndexedRoute, RouteIndex } from '../../config/route-index.ts'
 import { positionOf } from '../../config/routes.ts'
 import { isRegexPath, namesIn } from '../../config/text/key-parts.ts'
 import { fillTemplate, type PathParts, PathPattern } from '../../config/text/path-pattern.ts'
@@ -14,7 +15,7 @@ import { accessRulesOf } from '../../route/options/access.ts'
 import { encodePath, pathFault } from '../../route/path-spelling.ts'
 import type { RequestHead } from '../../route/request.ts'
 import type { ResponseHead } from '../../route/step.ts'
-import { hostOf, type IndexedRoute, RouteIndex } from './route-index.ts'
+import { hostOf } from './guards.ts'
 import { type CompiledRoute, pathOf, type RouteOf, type RouteTable } from './routes.ts'
 
 type Translate = (url: string) => string

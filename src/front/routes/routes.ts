@@ -9,6 +9,7 @@ import { KEY_BYTES_MAX, type WorkerId } from '../../base/identity.ts'
 import { protects } from '../../config/loose-matches.ts'
 import { moduleName } from '../../config/module-name.ts'
 import { isProjectFile } from '../../config/project.ts'
+import { RouteIndex } from '../../config/route-index.ts'
 import { nameOfRoute } from '../../config/routes.ts'
 import type { Route } from '../../config/schema.ts'
 import { hasRest, keyParts, namesIn } from '../../config/text/key-parts.ts'
@@ -21,8 +22,7 @@ import type { Reply } from '../../route/reply.ts'
 import type { RequestHead } from '../../route/request.ts'
 import { type CompiledBackend, compileBackend } from '../upstreams/addresses.ts'
 import { type Conditioned, compileConditions } from './conditions.ts'
-import { Guards } from './guards.ts'
-import { hostOf, RouteIndex } from './route-index.ts'
+import { Guards, hostOf } from './guards.ts'
 
 // The worker key of a request, built from its path by the route.
 

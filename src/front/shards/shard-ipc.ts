@@ -3,6 +3,7 @@
 import type { ErrorBody } from '../../base/errors.ts'
 import type { MemberCredentials } from '../../base/keys.ts'
 import type { LimitCount } from '../../base/limits.ts'
+import type { PrivatePaths } from '../../base/private-files.ts'
 import type { Config, ConfigFile, Route } from '../../config/schema.ts'
 import type { Outcome } from '../../sickness/sampler.ts'
 import type { Challenge } from '../acme/challenge.ts'
@@ -32,6 +33,8 @@ export interface ShardConfig {
   /** Largest bodies that pools and hosts accept. */
   readonly bodyLimits: BodyLimits
   readonly pushedFiles?: Config['pushedFiles']
+  /** What no folder may serve. Absent in a warm-up, which has no folders. */
+  readonly privatePaths?: PrivatePaths
   /** `host.messageBytesMax`: largest WebSocket message. */
   readonly messageBytesMax: number
   readonly balance: ConfigFile['balance']

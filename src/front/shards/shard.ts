@@ -516,9 +516,15 @@ function ownersLimits({ front }: ShardConfig): OwnersInit {
 }
 
 function routesOf(config: ShardConfig, table: RouteTable, token: string): PlannerInit {
-  const { bodyLimits, front, listeners, pushedFiles } = config
+  const {
+    bodyLimits,
+    front,
+    listeners,
+    pushedFiles,
+    privatePaths = { files: [], folders: [] },
+  } = config
   const subjectHeaders = listeners.flatMap(({ tls }) => identityHeaders(tls?.clientAuth))
-  return { table, token, bodyLimits, front, subjectHeaders, pushedFiles }
+  return { table, token, bodyLimits, front, subjectHeaders, pushedFiles, privatePaths }
 }
 
 function sessionsLimits({ front }: ShardConfig): SessionsLimits {

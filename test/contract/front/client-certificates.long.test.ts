@@ -155,7 +155,7 @@ t.test('sessions and connections end with each certificate of their chain', asyn
       routes: [
         { path: '/shop', upstreams: [{ url, tls: { ca: at('staff.pem'), serverName: 'shop' } }] },
         { path: '/', respond: {} },
-      ],
+      ].map((route) => ({ ...route, public: true })),
       health: { kind: 'none' },
     })
     const { ask, keep } = clientsOf(t, front.listeners[1]!.port)
@@ -304,7 +304,10 @@ t.test(
       { ca, verify: 'optional', subjectHeader: 'X-Other' },
       undefined,
     ].map((clientAuth) => ({ http: '127.0.0.1:0', tls: { certificates, clientAuth } }))
-    const front = await sharedFront({ listeners, routes: [{ path: '/*', upstreams: [url] }] })
+    const front = await sharedFront({
+      listeners,
+      routes: [{ path: '/*', upstreams: [url], public: true }],
+    })
     const [required, optional, plain] = front.listeners.map(({ port }) => clientsOf(t, port))
     const headers = { 'x-subject': 'CN=root', 'x-other': 'CN=root' }
     const stranger = issue('stranger', { by: 'guests' })

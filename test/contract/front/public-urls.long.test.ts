@@ -120,15 +120,15 @@ t.test('WebDAV servers get the URLs that they know', async (t) => {
     routes: [
       { path: '/dav/locked/*', upstreams, rewrite: '/locked/*', deny: ['10.0.0.1'] },
       { path: '/dav/*', upstreams, rewrite: '/files/*' },
-      { path: '/inner/*', upstreams, rewrite: '/*', upstreamHost: 'dav.internal:81' },
-      { path: '/any/*', upstreams, rewrite: '/*', upstreamHost: 'upstream' },
+      { path: '/inner/*', upstreams, rewrite: '/*', upstreamHost: 'dav.internal:81', public: true },
+      { path: '/any/*', upstreams, rewrite: '/*', upstreamHost: 'upstream', public: true },
       {
         path: '/own/*',
         upstreams,
         requestHeaders: { set: { destination: '{header:destination}' } },
       },
       { path: '/other/*', upstreams: other },
-      { path: '/*', upstreams },
+      { path: '/*', upstreams, public: true },
     ],
   })
   const ask = async (path: string, sent: Record<string, string>, method: string) => {
@@ -189,7 +189,7 @@ t.test('a Destination on a route that needs both login and address is refused', 
   }
   const routes = [
     { path: '/both/*', ...shared, rewrite: '/files/both/*' },
-    { path: '/any/*', ...shared, satisfy: 'any', rewrite: '/files/*' },
+    { path: '/any/*', ...shared, satisfy: 'any', rewrite: '/files/*', public: true },
   ]
   const front = await sharedFront({ routes })
   const copy = async (destination: string) =>

@@ -1,9 +1,8 @@
 /** Finds routes by host, then segment by segment, in a time that does not grow with their number. Pure. */
-import type { PathMatcher } from '../../config/text/path-pattern.ts'
-import { decodePath } from '../../config/text/path-regex.ts'
-import { searchFor } from '../../route/regex-literals.ts'
-import type { RequestHead } from '../../route/request.ts'
-import { bareHost } from '../../wire/http1/request-head.ts'
+
+import { searchFor } from '../route/regex-literals.ts'
+import type { PathMatcher } from './text/path-pattern.ts'
+import { decodePath } from './text/path-regex.ts'
 
 export interface IndexedRoute {
   readonly pattern: Pick<PathMatcher, 'segments' | 'isOpen' | 'literals'>
@@ -111,9 +110,4 @@ function stepBelow<E>(step: Step<E>, segment: string | undefined): Step<E> {
   }
   step.literals ??= new Map()
   return step.literals.getOrInsertComputed(segment, () => new Step())
-}
-
-/** The requested host in lower case, without its port and trailing dot. */
-export function hostOf(head: Pick<RequestHead, 'header'>): string {
-  return bareHost(head.header('host') ?? '')
 }
