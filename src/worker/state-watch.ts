@@ -5,7 +5,8 @@
  * A comparison takes as long as a value is large, however little of it a turn reads. So a process that is short of time
  * compares large values that have never been changed in place only now and then: the watch is then `isBehind`.
  */
-import { ValueSnapshot } from './value-snapshot.ts'
+import { decodeSection } from './section.ts'
+import { isObject, ValueSnapshot } from './value-snapshot.ts'
 
 /** What each turn compares in any case, in the unit of `ValueSnapshot.cost`: of the values that it has got, and of others. */
 const READ_COST_MAX = 1_024
@@ -74,6 +75,21 @@ export class StateWatch {
       this.#own.set(name, new ValueSnapshot(value, bytes))
     }
     return true
+  }
+
+  get names(): string[] {
+    return [...this.#lent.keys(), ...(this.#own?.keys() ?? [])]
+  }
+
+  /** The entry goes back to an earlier value. Returns the lent object if it has taken that value, for code that has kept it. */
+  rewind(name: string, section: Uint8Array | undefined): object | undefined {
+    const lent = this.#lent.get(name)?.snapshot.value
+    this.forget(name)
+    if (!lent || !section) return undefined
+    const value = decodeSection(section)
+    if (!isObject(value) || !new ValueSnapshot(value, section.length).copyTo(lent)) return undefined
+    this.lend(name, new ValueSnapshot(lent, section.length))
+    return lent
   }
 
   forget(name: string): void {

@@ -22,7 +22,7 @@ import {
 } from './section.ts'
 import { type SectionProvider, SparseSections } from './sparse-sections.ts'
 import { StateWatch } from './state-watch.ts'
-import { ValueSnapshot } from './value-snapshot.ts'
+import { isObject, ValueSnapshot } from './value-snapshot.ts'
 
 /** `this.state` of a worker. A change in an object that `get` has returned is saved, unless the class is `interleaving`. */
 export interface State<S extends object> {
@@ -112,7 +112,8 @@ export class SectionState implements State<Record<string, unknown>> {
   /** Replaces all sections. No turn may be running. */
   reset(sections: Iterable<readonly [string, Uint8Array]>): void {
     this.#sections = sectionMapOf(sections)
-    this.#forgetValues()
+    for (const name of this.#watch.names) this.#watch.rewind(name, this.#sections.get(name))
+    this.#values.clear()
     this.rollBack()
   }
 
@@ -123,9 +124,10 @@ export class SectionState implements State<Record<string, unknown>> {
       if (value) this.#sections.set(name, value)
       else this.#sections.delete(name)
       this.#size += Number(this.has(name)) - Number(had)
-      this.#watch.forget(name)
+      const kept = this.#watch.rewind(name, value)
       if (this.#changed.has(name)) continue
-      this.#values.delete(name)
+      if (kept) this.#values.set(name, kept)
+      else this.#values.delete(name)
     }
   }
 
@@ -548,10 +550,6 @@ export class SectionState implements State<Record<string, unknown>> {
     const bytes = this.#sections.bytesOf(name)
     return bytes === undefined ? 0 : name.length + bytes
   }
-}
-
-function isObject(value: unknown): value is object {
-  return typeof value === 'object' && value !== null
 }
 
 function sectionMapOf(sections: Iterable<readonly [string, Uint8Array]>): SectionMap {

@@ -52,7 +52,7 @@ export class ValueSnapshot {
       }
       for (let i = first; i < cells.length; i++) {
         const cell = cells[i]
-        if (typeof cell !== 'object' || cell === null || seen?.has(cell)) continue
+        if (!isObject(cell) || seen?.has(cell)) continue
         seen?.add(cell)
         objects.push(cell)
       }
@@ -88,6 +88,20 @@ export class ValueSnapshot {
     return true
   }
 
+  /** Gives another object of the same kind the contents of the value. Returns false if it cannot take them. */
+  copyTo(other: object): boolean {
+    const isAlike = Object.getPrototypeOf(other) === Object.getPrototypeOf(this.value)
+    const hasRoom = bytesOf(other)?.length === bytesOf(this.value)?.length
+    const hasHiddenContents = other instanceof Error || other instanceof RegExp
+    if (!isAlike || !hasRoom || hasHiddenContents || !Object.isExtensible(other)) return false
+    try {
+      refill(other, this.#cells.slice(0, this.#cells.indexOf(END)))
+      return true
+    } catch {
+      return false
+    }
+  }
+
   /** Undoes all changes in the objects themselves, for code that has kept them. Returns false if one does not allow that. */
   restore(): boolean {
     let at = 0
@@ -103,6 +117,10 @@ export class ValueSnapshot {
     }
     return this.isCurrent
   }
+}
+
+export function isObject(value: unknown): value is object {
+  return typeof value === 'object' && value !== null
 }
 
 function refill(object: object, cells: readonly unknown[]): void {

@@ -9,7 +9,7 @@ import {
   encodeValue,
   rankOf,
 } from '../../src/worker/section.ts'
-import { SectionState } from '../../src/worker/state.ts'
+import { type ReplacedEntries, SectionState } from '../../src/worker/state.ts'
 
 t.test('keeps all values that structured clone keeps', async (t) => {
   const match = /(?<name>\w+) (\d)/.exec('ann 5')
@@ -148,3 +148,27 @@ t.test('every kind of value can have a place in the order', async (t) => {
     t.same(old.unpack(section), old.unpack(encodeValue(value)), 'without the clone')
   }
 })
+
+t.test(
+  'a kept value goes back with the turns that an outage undoes, and stays part of the state',
+  async (t) => {
+    const state = new SectionState()
+    const turn = (code: () => unknown): ReplacedEntries => {
+      const replaced: ReplacedEntries = []
+      state.beginTurn()
+      code()
+      state.keepChanges()
+      state.endTurn(undefined, replaced)
+      return replaced
+    }
+    turn(() => state.set('list', [1]))
+    const stored = [...state.sections]
+    const list = state.get('list') as number[]
+    state.restore(turn(() => list.push(2)))
+    t.same(list, [1])
+    turn(() => list.push(3))
+    state.reset(stored)
+    turn(() => list.push(4))
+    t.same(new SectionState(state.sections).get('list'), [1, 4])
+  },
+)
