@@ -14,7 +14,7 @@ import { mapRefusal } from '../../config/map.ts'
 import { restartNote } from '../../config/restart.ts'
 import { nameOfRoute, usesAcme } from '../../config/routes.ts'
 import { type Config, configSchema } from '../../config/schema.ts'
-import { sqliteFile, storeAtStart } from '../../config/store.ts'
+import { sqliteFile, storeAtStart, storeTlsProblem } from '../../config/store.ts'
 import { Problems } from '../../config/text/problems.ts'
 import type { ServingMember } from '../../member/release-follower.ts'
 import { openCommands } from '../../node/commands/guards.ts'
@@ -86,6 +86,7 @@ async function examine(check: Check): Promise<Checked> {
   const config = await withRunningCode(loaded, folder, serving?.code?.())
   const before = serving?.member.config
   await checkLasting(config, check)
+  if (!check.isRollback) await checkStoreTls(config, check)
   const storeFile = usesStore(config) ? sqliteFile(config.store) : undefined
   warnings.push(...(await checkLinkedFolders(config, check, storeFile)))
   // A module may write to them while it loads.
@@ -195,6 +196,13 @@ async function checkLasting(config: Config, { machine, serving }: Check): Promis
 
 function usesStore(config: Config): boolean {
   return config.map.nodes.length > 0 || config.map.join !== undefined || usesAcme(config)
+}
+
+/** Fronts open the store only for certificates, and only if there are no nodes. */
+async function checkStoreTls(config: Config, { role, machine }: Check): Promise<void> {
+  if (role === 'front' && (config.map.nodes.length > 0 || !usesAcme(config))) return
+  const why = await storeTlsProblem(config.store, await currentEnvironment())
+  if (why !== undefined) refuse(`${machine.store ? machine.file : config.file}: store: ${why}`)
 }
 
 /** No later push could correct the first store, because that push would need it. */
