@@ -15,9 +15,6 @@ map: ./cluster.yaml
 # Create one with: openssl rand -base64 32
 key: ${ARIES_CLUSTER_KEY:-}
 
-# Members refuse plain connections from other machines.
-encryption: required
-
 # The database for owner records and worker state. SQLite works on one machine; for several use
 # postgres://user:password@host/db
 store: ${ARIES_STORE:-sqlite:../data/aries.db}

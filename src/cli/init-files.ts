@@ -37,7 +37,6 @@ export const SHARED_FILES: Readonly<Record<string, string>> = {
 
 export const PROJECT_FILES: Readonly<Record<string, string>> = {
   'config/aries.yaml': `store: sqlite:../data/aries.db
-encryption: required
 host: { processes: auto }
 listeners:
   - { http: 127.0.0.1:8080 }
@@ -101,7 +100,6 @@ export function commandFiles(command: string): Readonly<Record<string, string>> 
   const isPlain = /^[a-z.]\S*( [\w$./=-]+)+$/i.test(command) && !/[:#]/.test(command)
   return {
     'config/aries.yaml': `store: sqlite:../.aries/aries.db
-encryption: required
 listeners:
   - { http: 127.0.0.1:8080 }
 routes:

@@ -1,7 +1,15 @@
 /** All addresses that Aries listens on, to detect duplicates and ports in use. */
 
 import { isIP } from 'node:net'
-import { type Address, isLoopback, isWildcard, parseAddress, plainHost } from '../base/address.ts'
+import {
+  type Address,
+  isLoopback,
+  isWildcard,
+  parseAddress,
+  parseUpstream,
+  plainHost,
+} from '../base/address.ts'
+import { backendsOf, entriesOf } from './backends.ts'
 import type { ConfigDocument } from './document.ts'
 import type { Config, FrontEntry, Listener, NodeEntry } from './schema.ts'
 import { adminBindOf, bindOf } from './text/places.ts'
@@ -88,6 +96,27 @@ export function checkDoubles(
       listen.path,
       `${port} is already used by the ${first.purpose}; choose another port`,
     )
+  }
+}
+
+/** A TCP listener adds no header, so an admin port would take all its clients for the user of the front. */
+export function checkAdminTunnels(
+  document: ConfigDocument,
+  listeners: readonly Listener[],
+  ofMembers: readonly Listen[],
+): void {
+  const adminPorts = ofMembers.filter(({ path }) => path.at(-1) === 'admin').map(({ port }) => port)
+  for (const [i, listener] of listeners.entries()) {
+    for (const url of backendsOf(listener)
+      .flatMap(entriesOf)
+      .flatMap(({ urls }) => urls)) {
+      const to = parseUpstream(url, 'tcp')
+      if (!to || !isLoopback(to.host) || !adminPorts.includes(to.port)) continue
+      document.addUnlessStored(
+        ['listeners', i],
+        `forwards to the admin port ${url}, which would take its clients for users of this machine; set a \`key\` or \`admin.password\`, and \`admin.loopback: false\``,
+      )
+    }
   }
 }
 

@@ -11,9 +11,9 @@ import { ConfigDocument } from './document.ts'
 import { currentEnvironment, environmentFile } from './environment.ts'
 import { foreignValueWarnings } from './foreign-values.ts'
 import { validate } from './issues.ts'
-import { memberFiles, resolveKeys } from './keys.ts'
+import { hasKeys, memberFiles, resolveKeys } from './keys.ts'
 import { withLinkedFolders } from './linked-folders.ts'
-import { checkDoubles, type Listen, listenerListens } from './listens.ts'
+import { checkAdminTunnels, checkDoubles, type Listen, listenerListens } from './listens.ts'
 import { checkMap, presetOf } from './map.ts'
 import { checkNodeHoles } from './node-holes.ts'
 import { foreignPathHint } from './paths.ts'
@@ -147,6 +147,12 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
     }
     if (exposed && !keys.keyFile && keys.keys.length === 0 && !parsed?.certificate) {
       document.add(['key'], exposedWords(exposed))
+    }
+    if (parsed) {
+      const { loopback, password } = parsed.admin
+      const hasLogin = password !== '' || hasKeys({ ...parsed, ...keys })
+      if (loopback !== true && !(loopback === false && hasLogin))
+        checkAdminTunnels(document, listeners, others)
     }
     // The later address gets the error, which has to name a file that exists.
     checkDoubles(standalone ? [...others, ...listens] : [...listens, ...others], [

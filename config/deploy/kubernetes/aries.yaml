@@ -1,7 +1,6 @@
 # The configuration of all members. A change replaces the pods one after another, like a new image.
 map: ./cluster.yaml
 key: ${ARIES_CLUSTER_KEY}
-encryption: required
 # A pod under a CPU limit stands still for moments, which the default would take for its death.
 store: postgres://aries:${PGPASSWORD}@postgres/aries
 host: { processes: auto }

@@ -60,7 +60,7 @@ export function httpApiPage(): string {
 curl -H 'content-type: application/json' -d '{"to":"n3"}' http://127.0.0.1:7300/api/workers/counter/a/move`,
       'sh',
     ),
-    'Every front and node serves the admin API on its `admin` port, and can answer for the whole cluster. If some nodes do not respond, the result lacks their part, and the header `aries-partial` lists them. Requests and responses are JSON, and [the shapes](#shapes) are at the end of this page. A POST needs the header `content-type: application/json`, which keeps other web pages from sending it. Invalid input gets `ARIES_E_BAD_REQUEST`, and a request that needs a node or the store can get `ARIES_E_NODE_UNREACHABLE` or `ARIES_E_STORE`. Each endpoint lists its other [error codes](errors.md). See also [access control](admin.md).',
+    'Every front and node serves the admin API on its `admin` port, and can answer for the whole cluster. If some nodes do not respond, the result lacks their part, and the header `aries-partial` lists them. Requests and responses are JSON, and [the shapes](#shapes) are at the end of this page. A POST needs the header `content-type: application/json`, which keeps other web pages from sending it. Invalid input gets `ARIES_E_BAD_REQUEST`, and a request that needs a node or the store can get `ARIES_E_NODE_UNREACHABLE` or `ARIES_E_STORE`. Each endpoint lists its other [error codes](errors.md). With a cluster key, state, output and changes need its token: see [access control](admin.md).',
     ...OPERATION_ROWS.flatMap(([, info]) => [
       `## ${info.http}`,
       info.does,

@@ -49,7 +49,8 @@ export interface Machine {
   readonly folder: string | undefined
   readonly keys: Pick<Config, 'keys' | 'keyFile' | 'certificate'>
   readonly secretVariables: readonly string[]
-  readonly requiresEncryption: boolean
+  /** `required` holds for every release, and `preferred` for those that do not say. */
+  readonly encryption: Config['encryption']
   /** Replaces the store of every release. That of a whole configuration does not: it may be out of date since the first push. */
   readonly store: string | undefined
   /** The file is a whole configuration, which serves until the first push. */
@@ -100,7 +101,7 @@ export async function readMachine({ file, mapFile: named }: MachineSource): Prom
     folder: settings.releases && resolve(here, settings.releases.folder),
     keys: { ...keys, certificate: settings.certificate && memberFiles(settings.certificate, here) },
     secretVariables: secretVariablesOf(document),
-    requiresEncryption: settings.encryption === 'required',
+    encryption: settings.encryption,
     store: store && resolveStore(store, (path) => resolve(here, path)),
     isWhole,
     map: { file: mapFile, map, isStandalone: Boolean(standalone) },
@@ -210,7 +211,8 @@ export async function loadRelease(
     machineFiles: [machine.file, machine.map.file],
     ...(map.isStandalone && { isStandalone: true }),
     ...(machine.store !== undefined && { hasMachineStore: true }),
-    ...(machine.requiresEncryption && { encryption: 'required' }),
+    encryption:
+      machine.encryption === 'required' ? 'required' : (config.encryption ?? machine.encryption),
     jobs: { ...config.jobs, folders },
   }
 }

@@ -88,6 +88,15 @@ t.test('a request through a proxy needs a login, even without a key', async (t) 
   t.strictSame([await statusOf('/api/cluster'), await statusOf('/healthz')], ['401', '200'])
 })
 
+t.test('a TCP listener may lead to the admin port only if that asks for a login', async (t) => {
+  const listeners = [{ tcp: '127.0.0.1:0', upstreams: [`tcp://${open.admin}`] }]
+  await t.rejects(open.reload({ listeners }), /listeners\[0\].*forwards to the admin port/)
+  const tunnel = { tcp: '127.0.0.1:0', upstreams: [`tcp://${locked.admin}`] }
+  await locked.reload({ listeners: [tunnel], key: KEYS, admin: { loopback: false } })
+  t.equal((await locked.ask('/api/cluster')).status, 401)
+  await locked.reload({ routes, key: KEYS, admin })
+})
+
 t.test('refuses requests of foreign web pages', async (t) => {
   for (const front of [open, locked]) {
     for (const [headers, wanted] of [

@@ -1,7 +1,6 @@
 # The configuration of the containers. Members apply a change at once.
 map: ./cluster.yaml
 key: ${ARIES_CLUSTER_KEY}
-encryption: required
 # The database has no TLS, and only the containers of this project are on its network.
 store: postgres://aries:${PGPASSWORD}@db/aries?sslmode=disable
 host: { processes: auto }
