@@ -21,7 +21,7 @@ import { PROJECT_SETTING } from './project.ts'
 import { removeRetiredSettings } from './retired.ts'
 import { checkRoutes, classesWithFixedKey } from './route-checks.ts'
 import { type ListenerTls, nodeKeyOf, tlsOf } from './routes.ts'
-import { DEV, STDOUT } from './running.ts'
+import { STDOUT } from './running.ts'
 import { checkSchedules, schedulesByClass, schedulesIn } from './schedules.ts'
 import { resolveClasses } from './schema/classes.ts'
 import { listenerSchema } from './schema/listeners.ts'
@@ -200,7 +200,6 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
     userFileWarnings: userFiles.warnings,
     map,
     gossip: { ...parsed.gossip, preset: presetOf(parsed.gossip, map) },
-    host: { ...parsed.host, freezeState: parsed.host.freezeState ?? env[DEV] === '1' },
     store: machine?.store ?? storeOf(document, parsed.store, dataPath),
     accessLog: parsed.accessLog && {
       ...parsed.accessLog,

@@ -15,8 +15,8 @@ type RetiredSetting = {
   readonly step: string
 } & (
   | {
-      /** The whole setting is retired, and this value asks for what Aries does. */
-      readonly harmlessValue: string
+      /** The whole setting is retired, and these values ask for nothing that Aries lacks. */
+      readonly harmlessValues: readonly string[]
     }
   | {
       /** The setting is in the schema, and only this value is retired. */
@@ -27,27 +27,33 @@ type RetiredSetting = {
 const RETIRED_SETTINGS: readonly RetiredSetting[] = [
   {
     path: ['edition'],
-    harmlessValue: '2',
+    harmlessValues: ['2'],
     behaviour: 'Aries has one set of defaults',
     step: 'follow the upgrade steps of 0.10.0 in CHANGELOG.md, and remove the setting',
   },
   {
     path: ['push', 'workingDirectory'],
-    harmlessValue: 'release',
+    harmlessValues: ['release'],
     behaviour: 'tasks and workers work in their release, which is read-only',
     step: 'list the folders that they write to in `push.linkedFolders` (upgrade step 1 of 0.10.0 in CHANGELOG.md), and remove the setting',
   },
   {
     path: ['push', 'rollout'],
-    harmlessValue: 'parallel',
+    harmlessValues: ['parallel'],
     behaviour: 'a push without a trial gives the new code to all nodes at once',
     step: 'remove the setting, and push with a trial if a share of the traffic should meet the code first',
   },
   {
     path: ['push', 'missingFiles'],
-    harmlessValue: 'ask',
+    harmlessValues: ['ask'],
     behaviour: 'a push asks before it takes the files of a busy route away',
     step: 'remove the setting, and push with `--yes` where nobody can answer',
+  },
+  {
+    path: ['host', 'freezeState'],
+    harmlessValues: ['true', 'false'],
+    behaviour: 'a change in place of a value of the state is saved',
+    step: 'remove the setting',
   },
   {
     path: ['classes', '*', 'lifecycle'],
@@ -70,7 +76,8 @@ export function removeRetiredSettings(document: ConfigDocument): void {
       if ('retiredValue' in setting && value !== setting.retiredValue) continue
       // Where variables are not replaced, only the members can judge the value.
       const isHarmless =
-        'harmlessValue' in setting && (value === setting.harmlessValue || value.includes('${'))
+        'harmlessValues' in setting &&
+        (setting.harmlessValues.includes(value) || value.includes('${'))
       if (!isHarmless) {
         const words = `${'retiredValue' in setting ? `\`${value}\` ` : ''}is retired, and ${behaviour}; ${step}`
         document.addUnlessStored(path, words)

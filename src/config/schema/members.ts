@@ -242,12 +242,6 @@ export const hostSchema = z
       .describe(
         'Keeps a spare host process on each node that has had a worker, so that after a crash its workers are available again at once. Costs about 45 MB of memory. `aries dev` keeps none. After an accepted trial, the next spare starts within 12 s.',
       ),
-    freezeState: z
-      .boolean()
-      .optional()
-      .describe(
-        'For development: modifying a value of `this.state` in place fails the turn instead of being lost later. Slower. Default: true with `aries dev`, otherwise false.',
-      ),
     leaseMs: ms
       .default(5_000)
       .describe(
