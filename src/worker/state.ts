@@ -88,6 +88,8 @@ export class SectionState implements State<Record<string, unknown>> {
   #watch = new StateWatch()
   /** See `compareAllNext`. */
   #isThorough = false
+  /** An entry that one of the running reads has changed in place. They all fail, because nothing tells which. */
+  #changedByRead: string | undefined
   readonly #isOfEndedTurn: () => boolean
   readonly #interleaving: InterleavingOptions | undefined
   /** Encoded values that this turn has set. Replaces `#values` for an interleaving worker. */
@@ -447,8 +449,10 @@ export class SectionState implements State<Record<string, unknown>> {
   endRead(threw: boolean, last: boolean): void {
     if (last) this.#mode = 'idle'
     // While the watch is behind, a change may be that of an earlier turn.
-    const [name] = this.isBehind ? [] : this.#changedInPlace(threw)
-    if (last && name !== undefined) this.#watch.undo(this.#values)
+    const [found] = threw || this.isBehind ? [] : this.#changedInPlace()
+    if (threw || found !== undefined) this.#watch.undo(this.#values)
+    const name = found ?? this.#changedByRead
+    this.#changedByRead = last ? undefined : name
     if (last) this.#read.clear()
     if (name === undefined || threw) return
     throw new AriesError('ARIES_E_WORKER_FAILED', `state "${name}" cannot be changed ${IN_A_READ}`)

@@ -96,6 +96,14 @@ t.test('a read that throws leaves the values of the others intact', async (t) =>
   t.equal((await beside).body, '["Emma"]')
 })
 
+t.test('a read that changes a value in place fails, and changes nothing', async (t) => {
+  const worker = app.worker('library', 'in-place')
+  await worker.run((self) => void self.state.set('list', ['Emma']))
+  const change = (self: Scripted) => (self.state.get('list') as string[]).push('x')
+  t.equal((await worker.ask(change, { method: 'GET' })).status, 500)
+  t.same(await worker.run((self) => self.state.get('list')), ['Emma'])
+})
+
 t.test('a read that takes too long fails, and writes go on', async (t) => {
   const worker = app.worker('hasty')
   t.equal((await worker.ask(() => forever(), { method: 'GET' })).status, 504)
