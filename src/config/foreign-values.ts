@@ -1,6 +1,6 @@
 /**
- * Finds valid values that mean something else in nginx or HAProxy. They get warnings, because each may be intended. A
- * warning does not quote the value, which may be a secret.
+ * Finds valid values that mean something else in nginx or HAProxy. One is refused if each meaning that it may have can
+ * be written in another way. The others get warnings. A message does not quote the value, which may be a secret.
  */
 import type { ConfigDocument } from './document.ts'
 import { looseMatchWarnings } from './loose-matches.ts'
@@ -25,7 +25,7 @@ const SECTIONS = [
 
 /** `$host` and `$1` of nginx, `%[src]`, `%ci` and `\1` of HAProxy, and `%{HTTP_HOST}` of Apache. */
 const VARIABLE =
-  /\$(?:[a-z][a-z_\d]+|\d(?![\d.,]))|%\[[^\]]+\]|%\{[^}]+\}|%(?:[cfs][ip]|ID|H[MPQUV]|Ts)\b|\\\d/
+  /\$(?:[a-z][a-z_\d]+|\d(?![\d.,]))|%\[[^\]]+\]|%\{[^}]+\}|%(?:[cfs][ip]|ID|H[MPQUV]|Ts)\b|\\\d/g
 
 const PLACEHOLDERS: readonly (readonly [variable: RegExp, placeholder: string])[] = [
   [/^(?:\$remote_addr|%\[src\]|%ci)$/, '{client}'],
@@ -33,6 +33,7 @@ const PLACEHOLDERS: readonly (readonly [variable: RegExp, placeholder: string])[
   [/^\$scheme$/, '{scheme}'],
   [/^\$request_method$/, '{method}'],
   [/^\$uri$/, '{path}'],
+  [/^\$request_uri$/, '{path}?{query}'],
   [/^\$(?:args|query_string)$/, '{query}'],
   [/^\$http_|^%\[(?:req\.)?hdr/, '{header:<name>}'],
   [/^\$cookie_/, '{cookie:<name>}'],
@@ -50,30 +51,36 @@ const TAKES_REGEX = /^routes\.\d+\.(?:headers|cookies|query|\w+\.remove)\./
 /** Any characters are usual in secrets, and `$` is in the names of modules. */
 const OPAQUE = /\.users\.|\.(?:secret|task|worker|regex)$|\.externalAccount\.|\.export\.headers\./
 
-export function foreignValueWarnings(document: ConfigDocument, routes: readonly Route[]): string[] {
+/** A text is a warning. */
+type Finding = string | { readonly refusal: string } | undefined
+
+/** Adds the refusals to the document, and returns the warnings. */
+export function checkForeignValues(document: ConfigDocument, routes: readonly Route[]): string[] {
   const withUnit = new Set(document.conversions.map((line) => line.split(': ')[0]))
   const warnings: string[] = []
+  const report = (path: KeyPath, finding: Finding): void => {
+    if (typeof finding === 'string') warnings.push(`${formatPath(path)}: ${finding}`)
+    else if (finding) document.addUnlessStored(path, finding.refusal)
+  }
   const certificateHeaders = new Set<string>()
   const withPlainPath = new Set(
     routes.flatMap((route, i) => (isRegexPath(route.path) ? [] : positionOf(route, i))),
   )
   const visit = (value: unknown, path: KeyPath): void => {
-    let warning: string | undefined
     if (typeof value === 'string') {
       if (/\.clientAuth\.\w+Header$/.test(path.join('.')))
         certificateHeaders.add(value.toLowerCase())
       const hasGroups =
         /^(?:rewrite|redirect)$/.test(String(path[2])) && !withPlainPath.has(Number(path[1]))
-      warning = textWarning(hasGroups ? value.replace(/\$[1-9]/g, '') : value, path)
+      report(path, inText(hasGroups ? value.replace(/\$[1-9]/g, '') : value, path))
     } else if (typeof value === 'number') {
-      if (!withUnit.has(formatPath(path))) warning = numberWarning(value, path.join('.'))
+      if (!withUnit.has(formatPath(path))) report(path, inNumber(value, path.join('.')))
     } else {
-      warning = sectionWarning(Object(value), path.join('.'))
+      report(path, inSection(Object(value), path.join('.')))
       for (const [key, each] of Object.entries(value ?? {})) {
         visit(each, [...path, Array.isArray(value) ? Number(key) : key])
       }
     }
-    if (warning !== undefined) warnings.push(`${formatPath(path)}: ${warning}`)
   }
   for (const name of SECTIONS) visit(document.setting(name), [name])
   const paths = new Set(routes.map(({ path }) => path))
@@ -84,10 +91,23 @@ export function foreignValueWarnings(document: ConfigDocument, routes: readonly 
   return [...warnings, ...looseMatchWarnings(routes)]
 }
 
-function sectionWarning(
-  { ciphers, minVersion, sameSite, secure }: Record<string, unknown>,
+function inSection(
+  { ciphers, minVersion, sameSite, secure, allow, deny }: Record<string, unknown>,
   setting: string,
-): string | undefined {
+): Finding {
+  if (/^(?:routes|listeners)\.\d+$/.test(setting) && Array.isArray(allow) && Array.isArray(deny)) {
+    const all = deny.filter((subnet: string) => subnet.endsWith('/0'))
+    if (
+      all.some((subnet: string) =>
+        allow.some((one: string) => one.includes(':') === subnet.includes(':')),
+      )
+    ) {
+      return {
+        refusal:
+          'the entry of `deny` that ends in `/0` also refuses the addresses in `allow`, unlike a final `deny all` of nginx; remove it, because `allow` alone refuses all others',
+      }
+    }
+  }
   if (/^listeners\.\d+\.tls$/.test(setting) && typeof ciphers === 'string') {
     if (minVersion === 'TLSv1.3' || !ciphers.split(':').every((name) => /^!?TLS_|^$/.test(name)))
       return undefined
@@ -98,56 +118,75 @@ function sectionWarning(
     : undefined
 }
 
-function textWarning(text: string, path: KeyPath): string | undefined {
+function inText(text: string, path: KeyPath): Finding {
   const setting = path.join('.')
   if (OPAQUE.test(setting)) return undefined
   if (/^routes\.\d+\.path(?:\.\d+)?$/.test(setting)) {
     return EXPRESSION.test(text)
-      ? 'looks like a regular expression, but is compared as plain text; use `:name`, a final `*`, a list of paths, or `{ regex: … }`'
+      ? {
+          refusal:
+            'looks like a regular expression, but is compared as plain text; use `:name`, a final `*`, a list of paths, or `{ regex: … }`, which can also match these signs as text',
+        }
       : undefined
   }
   if (/^routes\.\d+\.host(?:\.\d+)?$|\.names\.\d+$/.test(setting)) {
     if (text === '_')
-      return 'matches only the name `_`; to match every host, leave the condition out'
+      return { refusal: 'matches only the name `_`; to match every host, leave the condition out' }
     if (text.startsWith('*.')) return undefined
   }
   if (COMPARED.test(setting)) {
     const isPattern = EXPRESSION.test(text) || WILDCARD_OR_MODIFIER.test(text)
-    if (
-      isPattern ||
-      String(path.at(-1)).includes('*') ||
-      (text === '*' && path.at(-2) === 'remove')
-    ) {
-      return `looks like a pattern, but is compared as plain text; name each value in full${TAKES_REGEX.test(setting) ? ', or write `{ regex: … }`' : ''}`
+    const isInName = String(path.at(-1)).includes('*')
+    if (isPattern || isInName || (text === '*' && path.at(-2) === 'remove')) {
+      const words = 'looks like a pattern, but is compared as plain text; name each value in full'
+      return TAKES_REGEX.test(setting) && !isInName
+        ? {
+            refusal: `${words}, or write \`{ regex: … }\`, which can also match these signs as text`,
+          }
+        : words
     }
   }
   if (/\.(?:index|fallback)$/.test(setting) && /\.\w+ \S|^[@=]/.test(text)) {
     return 'is the name of one file, not a list, a location or a status as in nginx; write a single name, such as `index.html`'
   }
   if (setting === 'accessLog.file' && /^(?:off$|syslog:)/.test(text)) {
-    return 'is taken as the name of a file; to write no access log, remove `accessLog`'
+    return {
+      refusal:
+        'is taken as the name of a file; to write no access log, remove `accessLog`; for a file of that name, begin with `./`',
+    }
   }
   if (text === '' && setting.includes('Headers.set.')) {
     return 'sends an empty header, where nginx sends none; to send no header, list its name in `remove`'
   }
-  return variableWarning(text, setting)
+  return inVariables(text.match(VARIABLE) ?? [], setting)
 }
 
-function variableWarning(text: string, setting: string): string | undefined {
-  const variable = VARIABLE.exec(text)?.[0]
-  if (variable === undefined) return undefined
-  const placeholder = PLACEHOLDERS.find(([pattern]) => pattern.test(variable))?.[1]
+function inVariables(variables: readonly string[], setting: string): Finding {
+  const words =
+    'seems to have a variable of another proxy, which is not replaced but used as plain text'
+  const placeholder = PLACEHOLDERS.find(([pattern]) =>
+    variables.some((one) => pattern.test(one)),
+  )?.[1]
+  if (/Headers\.(?:set|add)\./.test(setting)) {
+    if (placeholder) return { refusal: `${words}; write \`${placeholder}\`` }
+    if (variables.includes('$proxy_add_x_forwarded_for'))
+      return { refusal: `${words}; remove the line, because Aries always sends X-Forwarded-For` }
+  }
+  if (/\.(?:redirect|rewrite)$/.test(setting) && placeholder?.startsWith('{path}'))
+    return { refusal: `${words}; write \`*\` for the rest of the path; the query is kept` }
   // A body may have prices and scripts.
-  if (setting.endsWith('.body') && !placeholder && !/_|^%\[/.test(variable)) return undefined
-  const hint =
-    placeholder && /Headers\.(?:set|add)\./.test(setting) ? `; write \`${placeholder}\`` : ''
-  return `seems to have a variable of another proxy, which is not replaced but used as plain text${hint}`
+  const isUnusual = (variable: string): boolean => /_|^%\[/.test(variable)
+  if (setting.endsWith('.body') && !placeholder && !variables.some(isUnusual)) return undefined
+  return variables.length > 0 ? words : undefined
 }
 
-function numberWarning(value: number, setting: string): string | undefined {
+function inNumber(value: number, setting: string): Finding {
   if (value === 0) {
     if (setting.endsWith('bodyBytesMax')) {
-      return '0 refuses every body, where nginx allows all; write a size such as `1TB`, or `0B` if you mean to refuse all bodies'
+      return {
+        refusal:
+          '0 refuses every body, where nginx allows all; write a size such as `1TB`, or `0B` if you mean to refuse all bodies',
+      }
     }
     return /queue(?:Max|\.max)$/.test(setting)
       ? '0 lets no request wait, whereas HAProxy reads 0 as no limit; write a number above 0 if requests should wait'
@@ -157,7 +196,9 @@ function numberWarning(value: number, setting: string): string | undefined {
   const looksLikeSeconds = value < 100 || (value % 60 === 0 && value % 500 !== 0)
   return looksLikeSeconds &&
     /(?:timeout|interval|window|slowStart|ejection|maxAge)Ms$/i.test(setting)
-    ? `${value} means milliseconds, where nginx means seconds; write \`${value}s\` or \`${value}ms\``
+    ? {
+        refusal: `${value} means milliseconds, where nginx means seconds; write \`${value}s\` or \`${value}ms\``,
+      }
     : undefined
 }
 
@@ -167,7 +208,7 @@ function* routeWarnings(
   paths: ReadonlySet<string>,
   certificateHeaders: ReadonlySet<string>,
 ): Generator<string> {
-  const { path, allow, deny } = route
+  const { path } = route
   const isRefusal = 'respond' in route && route.respond.status >= 400
   if (
     !isRegexPath(path) &&
@@ -185,8 +226,5 @@ function* routeWarnings(
     removed?.some((name) => typeof name === 'string' && certificateHeaders.has(name.toLowerCase()))
   ) {
     yield 'requestHeaders.remove: also removes the header that `clientAuth` has set; clients cannot forge that header, so leave it out of the list'
-  }
-  if (allow && deny?.some((subnet) => subnet.endsWith('/0'))) {
-    yield 'deny: also refuses the addresses in `allow`, unlike a final `deny all` of nginx; remove this entry, because `allow` alone refuses all others'
   }
 }

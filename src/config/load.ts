@@ -9,7 +9,7 @@ import { UPSTREAMS_MAX } from './backends.ts'
 import { checkClasses } from './class-checks.ts'
 import { ConfigDocument } from './document.ts'
 import { currentEnvironment, environmentFile } from './environment.ts'
-import { foreignValueWarnings } from './foreign-values.ts'
+import { checkForeignValues } from './foreign-values.ts'
 import { validate } from './issues.ts'
 import { hasKeys, memberFiles, resolveKeys } from './keys.ts'
 import { withLinkedFolders } from './linked-folders.ts'
@@ -170,6 +170,8 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
   }
   const commands =
     parsed && map && withLinkedFolders(document, backends.commands, parsed.push.linkedFolders, map)
+  // It reads the settings as they are written, so they have to be valid.
+  const foreignWarnings = problems.count > 0 ? [] : checkForeignValues(document, routes.routes)
   if (
     problems.count > 0 ||
     parsed === undefined ||
@@ -179,11 +181,7 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
     throw problems.toError()
   }
   options.conversions?.push(...document.conversions, ...mapDocument.conversions)
-  options.warnings?.push(
-    ...foreignValueWarnings(document, routes.routes),
-    ...backends.warnings,
-    ...userFiles.warnings,
-  )
+  options.warnings?.push(...foreignWarnings, ...backends.warnings, ...userFiles.warnings)
   const upgradeNotes = [...new Set(document.upgradeNotes)]
   const { key: _key, keyFile: _keyFile, ...settings } = parsed
   return {

@@ -61,7 +61,7 @@ async function configOf(
         path: '/*',
         upstreams,
         ...(upstreamHost !== undefined && { upstreamHost }),
-        ...(health !== undefined && { health: { path: health, expect: ['200-399'] } }),
+        ...(health !== undefined && { health: { path: health } }),
         ...(latencyTarget !== undefined && {
           latencyTargetMs: Number(latencyTarget) || latencyTarget,
         }),

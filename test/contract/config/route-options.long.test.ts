@@ -64,7 +64,7 @@ const routes = [
   {
     path: '/late-keys',
     respond: {},
-    auth: { jwt: { jwks: `${a}/silent`, anyIssuer: true, anyAudience: true, timeoutMs: 50 } },
+    auth: { jwt: { jwks: `${a}/silent`, anyIssuer: true, anyAudience: true, timeoutMs: '50ms' } },
   },
   { path: '/tunnel', upstreams: [a], limits: { tunnelIdleTimeoutMs: 100 } },
   { path: '/*', upstreams: [a, b] },
@@ -159,7 +159,7 @@ t.test('health checks have their host, service and expected status', async (t) =
     response.end()
   })
   const { port } = await listen(t, grpc)
-  const often = { intervalMs: 50, jitter: 0, rise: 1, fall: 1 }
+  const often = { intervalMs: '50ms', jitter: 0, rise: 1, fall: 1 }
   const health = { ...often, kind: 'http', path: '/', host: 'tcp.example', expect: ['201'] }
   await front.reload({
     front: settings,

@@ -16,7 +16,7 @@ import { until } from '../../helpers/until.ts'
 const TCP = '127.0.0.1:0'
 const COMMON = {
   front: { shards: 2, connectTimeoutMs: 60_000 },
-  health: { intervalMs: 50 },
+  health: { intervalMs: '50ms' },
   balance: { queueTimeoutMs: 60_000 },
 }
 const UPGRADE = 'GET / HTTP/1.1\r\nHost: x\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n'
@@ -276,7 +276,7 @@ t.test('TCP connections wait for the capacity of a server, and operators see the
   )
   first[0].socket.resetAndDestroy()
   t.strictSame(await waiting, ['a', 'a', 'a'])
-  for (const queue of [{ max: 0 }, { timeoutMs: 1 }]) {
+  for (const queue of [{ max: 0 }, { timeoutMs: '1ms' }]) {
     await front.reload(both([a], { queue }, [{ capacity: 1 }]))
     t.equal(await whoAt(raw), 'closed')
   }

@@ -74,7 +74,7 @@ t.test('a body that does not end is late, not the answer to it', async (t) => {
     req.on('error', () => {})
     req.resume().on('end', () => res.end())
   })
-  const limits = { requestTimeoutMs: 50 }
+  const limits = { requestTimeoutMs: '50ms' }
   const { port, bears } = await watching(t, waits.url, limits)
   await bears('half a body', async () => {
     const client = await dial(t, port)

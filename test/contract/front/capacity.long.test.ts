@@ -131,7 +131,7 @@ for (const [name, entry, route] of [
 t.test('reports refusals, and loses no slot to them or to clients that leave', async (t) => {
   const { url, flow, has } = await holding(t)
   const upstreams = [{ url, capacity: 1 }]
-  await use({ path: '/brief', upstreams, queue: { timeoutMs: 50 } }, { path: '/', upstreams })
+  await use({ path: '/brief', upstreams, queue: { timeoutMs: '50ms' } }, { path: '/', upstreams })
   const leaving = new AbortController()
   const left = Promise.allSettled([0, 1, 2].map(() => front.ask('/', { signal: leaving.signal })))
   await has(1)

@@ -32,7 +32,7 @@ async function explained(t: Test, settings: object) {
   ]
   const config = { routes, outliers: { consecutive5xx: 0 } }
   const set = (more: object) =>
-    front.reload({ ...config, front: { ownerTimeoutMs: 1, ...settings, ...more } })
+    front.reload({ ...config, front: { ownerTimeoutMs: '1ms', ...settings, ...more } })
   await set({})
   return { set, bad, good }
 }

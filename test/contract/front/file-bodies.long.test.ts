@@ -133,7 +133,7 @@ t.test(
     leaving.socket.destroy()
     await until('no open file', () => openIn(front, files) === 0)
 
-    await started(files, { front: { bodyIdleTimeoutMs: 300 } })
+    await started(files, { front: { bodyIdleTimeoutMs: '300ms' } })
     const cut = await stuck(t, front.port, request)
     await until('no open file', () => openIn(front, files) === 0)
     cut.socket.resume()

@@ -8,7 +8,7 @@ import { rawOrigin } from '../../helpers/raw-socket.ts'
 import { serve } from '../../helpers/servers.ts'
 import { until } from '../../helpers/until.ts'
 
-const HEALTH = { path: '/health', intervalMs: 30 }
+const HEALTH = { path: '/health', intervalMs: '30ms' }
 
 /** Answers with its name, and checks with `status`. */
 async function named(t: Test, name: string, status = 200, port?: number) {
@@ -75,7 +75,7 @@ t.test('a route has its own health check, and reports why it failed', async (t) 
 t.test('a check without a path only connects, and is rare without traffic', async (t) => {
   const [plain, idle] = [await rawOrigin(t), await named(t, 'idle')]
   const routes = [
-    { path: '/a', upstreams: [plain.url], health: { intervalMs: 10 } },
+    { path: '/a', upstreams: [plain.url], health: { intervalMs: '10ms' } },
     { path: '/b', upstreams: [idle.url], health: { ...HEALTH, idleIntervalMs: 600_000 } },
   ]
   const front = await sharedFront({ routes })

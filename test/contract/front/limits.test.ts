@@ -60,7 +60,7 @@ t.test('names the setting of each size, rate and time that was exceeded', async 
       {
         path: '/own',
         upstreams,
-        limits: { bodyBytesMax: 1, uriBytesMax: 8, responseTimeoutMs: 1 },
+        limits: { bodyBytesMax: 1, uriBytesMax: 8, responseTimeoutMs: '1ms' },
       },
       { path: '/*', upstreams },
     ],
@@ -103,7 +103,7 @@ t.test('counts connections that it closes without a response', async (t) => {
   const front = await sharedFront({
     health,
     listeners: [{ tcp: '127.0.0.1:0', upstreams: [`tcp://${host}`] }],
-    front: { tunnelIdleTimeoutMs: 1 },
+    front: { tunnelIdleTimeoutMs: '1ms' },
     routes: [{ path: '/*', respond: {} }],
   })
   const socket = connect(front.port, '127.0.0.1').on('error', () => {})

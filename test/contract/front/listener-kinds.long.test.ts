@@ -42,7 +42,7 @@ t.test('forwards raw TLS connections by server name', async (t) => {
   t.match(await ask('a.b.other.example'), /UNRECOGNIZED_NAME/)
   t.match(await ask('other.example'), /UNRECOGNIZED_NAME/)
 
-  await front.reload({ listeners, front: { shards: 2, headTimeoutMs: 300 } })
+  await front.reload({ listeners, front: { shards: 2, headTimeoutMs: '300ms' } })
   t.equal(await all(connect(front.listeners[0]!)), 'ECONNRESET', 'no ClientHello in time')
   await front.counts({ aries_front_sni_failures_total: 3 })
 })

@@ -52,7 +52,7 @@ t.test('a PROXY header of a trusted proxy names the client', async (t) => {
     { http, proxyProtocol },
     { http, proxyProtocol, tls },
     { http, proxyProtocol: { from: ['10.0.0.0/8'] } },
-    { http, proxyProtocol: { ...proxyProtocol, timeoutMs: 300 } },
+    { http, proxyProtocol: { ...proxyProtocol, timeoutMs: '300ms' } },
   ]
   const front = await sharedFront({ listeners, routes })
   const at = (i: number, header: Buffer | string) => proxied(t, front.listeners[i]!, header)

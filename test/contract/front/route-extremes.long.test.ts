@@ -32,13 +32,13 @@ t.test('the first of 300 patterns matches, in each spelling', async (t) => {
 
 t.test('streams and tunnels with limits of 0 outlive those of the front', async (t) => {
   const upstreams = [(await namedServer(t, 'app')).url]
-  const limitsOf = (ms: number) => ({
+  const limitsOf = (ms: number | string) => ({
     streamIdleTimeoutMs: ms,
     requestTimeoutMs: ms,
     tunnelIdleTimeoutMs: ms,
   })
   const front = await sharedFront({
-    front: limitsOf(300),
+    front: limitsOf('300ms'),
     routes: [
       { host: 'endless', path: '/*', upstreams, limits: limitsOf(0) },
       { path: '/*', upstreams },

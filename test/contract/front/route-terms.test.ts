@@ -116,8 +116,8 @@ t.test('a route has its own limits of head, target and body, higher or lower', a
 t.test('a route has its own time limits', async (t) => {
   const { url } = await serve(t, (req, res) => req.url === '/begun' && res.write('a'))
   const routes = [
-    { path: '/silent', upstreams: [url], limits: { responseTimeoutMs: 50 } },
-    { path: '/*', upstreams: [url], limits: { requestTimeoutMs: 300 } },
+    { path: '/silent', upstreams: [url], limits: { responseTimeoutMs: '50ms' } },
+    { path: '/*', upstreams: [url], limits: { requestTimeoutMs: '300ms' } },
   ]
   const { ask } = await sharedFront({ routes })
   t.match(await ask('/silent'), { status: 504, text: /limits\.responseTimeoutMs.*\b50\b/ })

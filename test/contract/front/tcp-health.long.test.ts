@@ -39,7 +39,11 @@ function ask({ port }: { port: number }): Promise<string> {
 
 async function start(listeners: object[], routes: object[] = []) {
   const all = listeners.map((listener) => ({ tcp: '127.0.0.1:0', ...listener }))
-  const front = await sharedFront({ listeners: all, routes, health: { intervalMs: 10, jitter: 0 } })
+  const front = await sharedFront({
+    listeners: all,
+    routes,
+    health: { intervalMs: '10ms', jitter: 0 },
+  })
   const states = async () => (await front.upstreams()).map(({ state }) => state).join(' ')
   return { front, states, at: front.listeners }
 }
@@ -49,7 +53,7 @@ t.test('opens ever fewer connections to a server that gets no clients', async (t
   const [spared, always, never] = await Promise.all([1, 2, 3].map(() => database(t, () => 'db')))
   const { at } = await start([
     { upstreams: [spared!.url] },
-    { upstreams: [always!.url], health: { idleIntervalMs: 10 } },
+    { upstreams: [always!.url], health: { idleIntervalMs: '10ms' } },
     { upstreams: [never!.url], health: { kind: 'none' } },
   ])
   await until('100 intervals', () => always!.counts.withoutLogin > 100)

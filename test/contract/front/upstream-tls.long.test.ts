@@ -106,7 +106,7 @@ t.test('shows its client certificate to upstreams, also in checks', async (t) =>
   }
   const { port } = await secure(t, handle, options)
   const tls = { ...CA, ...pairFiles('client') }
-  const health = { intervalMs: 50, path: '/health' }
+  const health = { intervalMs: '50ms', path: '/health' }
   const front = await start({ url: `https://localhost:${port}`, tls }, health)
   t.equal((await front.ask('/')).text, 'front.example')
   await until('two checks', () => paths.filter((path) => path === '/health').length >= 2)
@@ -133,7 +133,7 @@ t.test('HTTP/2 to upstreams, over TLS and without, and checks of them', async (t
     { url: `h2://localhost:${old.port}`, tls: CA },
   ]
   const routes = upstreams.map((one, i) => ({ path: `/${i}`, upstreams: [one] }))
-  const front = await sharedFront({ routes, health: { intervalMs: 50, path: '/health' } })
+  const front = await sharedFront({ routes, health: { intervalMs: '50ms', path: '/health' } })
   const own = `127.0.0.1:${front.port}`
   t.equal((await front.ask('/0')).text, `tls https ${own}`)
   t.equal((await front.ask('/1')).text, `clear http ${own}`)
@@ -161,7 +161,7 @@ t.test('upstreams at Unix sockets, of HTTP and of raw TCP', async (t) => {
       { tcp: '127.0.0.1:0', upstreams: [`unix:${join(dir, 'raw')}`] },
     ],
     routes: [{ path: '/*', upstreams: [`unix:${join(dir, 'http')}`], upstreamHost: 'upstream' }],
-    health: { intervalMs: 50, path: '/health' },
+    health: { intervalMs: '50ms', path: '/health' },
   })
   t.match((await front.ask('/')).text, /^localhost/)
   await until('a check', () => paths.includes('/health'))

@@ -31,7 +31,7 @@ t.test('a stream without a length has its own idle limit', async (t) => {
   const origin = await rawOrigin(t, stream('text/plain'))
   const front = await frontOf([
     { path: '/patient', upstreams: [origin.url], limits: { bodyIdleTimeoutMs: 100 } },
-    { path: '/strict', upstreams: [origin.url], limits: { streamIdleTimeoutMs: 600 } },
+    { path: '/strict', upstreams: [origin.url], limits: { streamIdleTimeoutMs: '600ms' } },
   ])
   const reader = await begun(t, front, get('/patient'))
   await (await begun(t, front, get('/strict'))).gone()

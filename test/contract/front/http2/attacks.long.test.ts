@@ -171,7 +171,7 @@ t.test(
 
 t.test('forgets a client that breaks the protocol after GOAWAY', async (t) => {
   const origin = await rawOrigin(t)
-  const front = await frontTo(origin, { bodyIdleTimeoutMs: 300 })
+  const front = await frontTo(origin, { bodyIdleTimeoutMs: '300ms' })
   const client = await dialRaw(t, front.port)
   client.request(1, pseudo())
   await until('it is asked', () => origin.requests() === 1)
@@ -204,7 +204,7 @@ t.test('a window that stays shut costs a stream its time limit, not more', async
     { path: '/small', respond: { body: 'hello' } },
     { path: '/', upstreams: [origin.url] },
   ]
-  const front = await frontOf(routes, { bodyIdleTimeoutMs: 300 })
+  const front = await frontOf(routes, { bodyIdleTimeoutMs: '300ms' })
   const client = await dialRaw(t, front.port, [WINDOW, 0])
   client.request(1, pseudo())
   client.request(3, pseudo())
@@ -216,7 +216,7 @@ t.test('a window that stays shut costs a stream its time limit, not more', async
 })
 
 t.test('answers 408 to a missing body, and closes idle connections', async (t) => {
-  const slow = await frontTo(await rawOrigin(t), { bodyIdleTimeoutMs: 300 })
+  const slow = await frontTo(await rawOrigin(t), { bodyIdleTimeoutMs: '300ms' })
   const client = await dialRaw(t, slow.port)
   client.request(1, pseudo({ ':method': 'POST' }), 0)
   client.send(frame(TYPE.data, 0, 1, Buffer.from('abc')))
@@ -224,7 +224,7 @@ t.test('answers 408 to a missing body, and closes idle connections', async (t) =
   t.match(client.of(TYPE.data, 1)[0]!.payload.toString(), /ARIES_E_REQUEST_TIMEOUT/)
   t.equal(await client.code(1), 0)
 
-  const front = await replying('hello', { idleTimeoutMs: 600 })
+  const front = await replying('hello', { idleTimeoutMs: '600ms' })
   const idle = await dialRaw(t, front.port)
   idle.request(1, pseudo())
   t.equal(await idle.code(0), 0, 'GOAWAY without an error')
@@ -234,7 +234,7 @@ t.test('answers 408 to a missing body, and closes idle connections', async (t) =
 })
 
 t.test('a connection without a complete preface counts, and is closed', async (t) => {
-  const { port } = await replying('hello', { headTimeoutMs: 300, idleTimeoutMs: 300 })
+  const { port } = await replying('hello', { headTimeoutMs: '300ms', idleTimeoutMs: '300ms' })
   for (const begin of ['', 'PR']) t.equal(await askRaw(t, port, begin), '')
   const front = await replying('hello', {
     connectionsMax: 1,

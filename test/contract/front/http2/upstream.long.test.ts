@@ -83,7 +83,7 @@ t.test('slow clients and silent streams delay no others of the same target', asy
   )
   const { port, ask } = await frontOf([
     { path: '/', upstreams: [target.url] },
-    { path: '/silent', upstreams: [target.url], limits: { responseTimeoutMs: 300 } },
+    { path: '/silent', upstreams: [target.url], limits: { responseTimeoutMs: '300ms' } },
   ])
   const slow = session(t, port)
   for (let i = 0; i < 5; i++)
