@@ -10,6 +10,7 @@ import { checkClasses } from './class-checks.ts'
 import { ConfigDocument } from './document.ts'
 import { currentEnvironment, environmentFile } from './environment.ts'
 import { checkForeignValues } from './foreign-values.ts'
+import { checkGuards } from './guard-checks.ts'
 import { validate } from './issues.ts'
 import { hasKeys, memberFiles, resolveKeys } from './keys.ts'
 import { withLinkedFolders } from './linked-folders.ts'
@@ -18,6 +19,7 @@ import { checkMap, presetOf } from './map.ts'
 import { checkNodeHoles } from './node-holes.ts'
 import { foreignPathHint } from './paths.ts'
 import { PROJECT_SETTING } from './project.ts'
+import { checkProjectAssets } from './project-assets.ts'
 import { removeRetiredSettings } from './retired.ts'
 import { checkRoutes, classesWithFixedKey } from './route-checks.ts'
 import { type ListenerTls, nodeKeyOf, tlsOf } from './routes.ts'
@@ -162,7 +164,10 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
   }
   const served = withUpstreamNames({
     listeners: listeners.map((listener) => withFiles(listener, document, dataPath)),
-    routes: [...routes.routes],
+    routes:
+      parsed && problems.count === 0
+        ? checkGuards(document, { routes: routes.routes, listeners, front: parsed.front })
+        : routes.routes,
   })
   if (serverCount(served) > UPSTREAMS_MAX) {
     const message = `has more than ${UPSTREAMS_MAX} upstreams; divide them among several fronts`
@@ -182,16 +187,14 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
   }
   options.conversions?.push(...document.conversions, ...mapDocument.conversions)
   options.warnings?.push(...foreignWarnings, ...backends.warnings, ...userFiles.warnings)
-  const upgradeNotes = [...new Set(document.upgradeNotes)]
   const { key: _key, keyFile: _keyFile, ...settings } = parsed
-  return {
+  const config: Config = {
     ...settings,
     push: { ...parsed.push, linkedFolders: linkedPathsOf(parsed.push.linkedFolders) },
     ...keys,
     secretVariables: [...secretVariablesOf(document), ...(machine?.secretVariables ?? [])],
     file: configFile,
     fingerprint: document.fingerprint,
-    ...(upgradeNotes.length > 0 && { upgradeNotes }),
     mapFile,
     ...(standalone && { isStandalone: true }),
     userFiles: [...userFiles.fingerprints.keys()],
@@ -226,6 +229,10 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
       classesWithFixedKey(routes.routes),
     ),
   }
+  await checkProjectAssets(document, config)
+  if (problems.count > 0) throw problems.toError()
+  const upgradeNotes = [...new Set(document.upgradeNotes)]
+  return { ...config, ...(upgradeNotes.length > 0 && { upgradeNotes }) }
 }
 
 /** A store whose name has the carriage return of a variable keeps its data: a clean name would begin an empty one. */

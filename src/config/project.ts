@@ -17,6 +17,7 @@ export interface Project {
   readonly build: BuildCommand | undefined
   /** `main`: the main module. Undefined: the project has only assets. */
   readonly bundle: { readonly main: string | undefined }
+  readonly assets: { readonly directory: string } | undefined
   /** Unsupported settings, one line each. */
   readonly warnings: readonly string[]
   /** Files that were read, and files that would be read if they existed. */
