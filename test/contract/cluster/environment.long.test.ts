@@ -1,4 +1,5 @@
-/** The variables that the code of authors gets from a node that starts from files. */
+/** The variables that the code of authors gets from its node. */
+import { cpSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import t from 'tap'
 import { stringify } from 'yaml'
@@ -94,3 +95,26 @@ await t.test('code has NODE_ENV, and neither the key nor the password of the sto
   t.equal(await get(web, '/command'), 'production')
   t.match(await aries(['run', 'job.mjs'], { cwd, env: ENV }), { code: 0, stdout: SEEN })
 })
+
+await t.test(
+  'a release that 0.9.0 has stored keeps the password, until the next push',
+  async (t) => {
+    await fleet.cutPower()
+    cpSync(cwd, fleet.project, { recursive: true })
+    const task = `export default () => new Response(JSON.stringify(process.env, ${NAMES}))`
+    fleet.write({ 'task.mjs': task })
+    fleet.setUp('b', { 'cluster.yaml': readFileSync(join(cwd, 'cluster.yaml'), 'utf8') })
+    const startNode = (): Promise<void> => fleet.start('b', 'n1', nodeAdmin, ENV)
+    await Promise.all([fleet.start('b', 'f1', frontAdmin, ENV), startNode()])
+    const file = fleet.pathOn('b', 'releases', `${await fleet.push()}.summary`)
+    t.equal(await get(web, '/task'), SEEN)
+    const { worksInRelease: _, ...summary } = JSON.parse(readFileSync(file, 'utf8'))
+    writeFileSync(file, JSON.stringify(summary))
+    await startNode()
+    await until('the task responds', () => isOk(web, '/task'), PATIENCE_MS)
+    t.same(JSON.parse(await get(web, '/task')), { ...JSON.parse(SEEN), PGPASSWORD: password })
+    fleet.write({ 'task.mjs': `${task}\n` })
+    await fleet.push()
+    t.equal(await get(web, '/task'), SEEN)
+  },
+)

@@ -1,15 +1,16 @@
 /** Another machine tries the port of a copy, with and without the firewall of the package. */
 import { execFileSync, spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
-import { mkdirSync } from 'node:fs'
+import { cpSync, mkdirSync } from 'node:fs'
 import { connect, createServer, type Socket } from 'node:net'
 import { join } from 'node:path'
 import t from 'tap'
 import { stringify } from 'yaml'
+import { aries } from '../../helpers/aries.ts'
 import { withHeuristics } from '../../helpers/cluster.ts'
 import { canMakeMachines, inOwnNetwork, Machines, SWITCH_SUBNET } from '../../helpers/machines.ts'
 import { until } from '../../helpers/until.ts'
-import { Fleet, get, PATIENCE_MS } from '../releases/fleet.ts'
+import { Fleet, get, KEY, PATIENCE_MS } from '../releases/fleet.ts'
 
 const code = await inOwnNetwork()
 if (code !== undefined) process.exit(code)
@@ -39,15 +40,16 @@ mkdirSync(run)
 fleet.setUp('a', { 'cluster.yaml': cluster })
 fleet.write({ 'config/cluster.yaml': cluster })
 
-function start(id: string): Promise<void> {
+function start(id: string, machine = 'a'): Promise<void> {
   const ownRun = ['unshare', '--mount', 'sh', '-c', 'mount --bind "$0" /run && exec "$@"', run]
   const admin = `${host}:${id === 'f1' ? 7300 : 7301}`
-  return fleet.start('a', id, admin, {}, [nsenter, ...onMachine, ...ownRun])
+  return fleet.start(machine, id, admin, {}, [nsenter, ...onMachine, ...ownRun])
 }
 
 /** The program answers with its version and its port. */
 function write(version: string, address: string, route: object, listeners: object[] = []): void {
   const config = withHeuristics('none', {
+    key: `\${ARIES_CLUSTER_KEY}`,
     gossip: { preset: 'lan' },
     front: { shards: 1, shedLagMs: '1m', connectTimeoutMs: '1m' },
     host: { spare: false, leaseMs: '10s' },
@@ -168,4 +170,18 @@ await t.test('without the firewall, an accepted release serves with a warning', 
   await start('n1')
   await until('a restarted node warns', warns, PATIENCE_MS)
   await until('and serves', async () => (await serving()).version === 'v5', PATIENCE_MS)
+})
+
+await t.test('from files, a start serves with a warning, and a deploy is refused', async (t) => {
+  await fleet.cutPower()
+  write('v7', '::', GUARDED)
+  const cwd = join(fleet.root, 'b/etc')
+  cpSync(fleet.project, cwd, { recursive: true })
+  await Promise.all([start('f1', 'b'), start('n1', 'b')])
+  await until('the status warns', warns, PATIENCE_MS)
+  const env = { ARIES_CLUSTER_KEY: KEY }
+  const { code, stdout, stderr } = await aries(['deploy', '--trial', '0'], { cwd, env })
+  t.equal(code, 1)
+  t.match(stdout + stderr, OPEN)
+  t.match(await serving(), { version: 'v7' })
 })
