@@ -33,7 +33,7 @@ async function started(t: Test, more: object = {}) {
 }
 
 t.test('a client with the cookie stays with its upstream until that dies', async (t) => {
-  const { a, visit } = await started(t)
+  const { a, visit } = await started(t, { sticky: { cookie: 'srv', failback: false } })
   const first = await visit()
   t.match(first, { name: 'a', cookie: /^srv=[\w-]{16}$/ })
   t.strictSame(await visit(first.cookie), { name: 'a', cookie: undefined })
