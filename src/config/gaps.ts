@@ -274,7 +274,9 @@ function gapBetween(
   const methods = [
     (other.methods ?? route.methods ?? METHODS).find(takes),
     (other.methods ?? METHODS).find((each) => !takes(each) && !READS.includes(each)),
-  ].filter((each) => each !== undefined)
+  ]
+    .filter((each) => each !== undefined)
+    .filter((each) => !('files' in other) || READS.includes(each))
   const hosts = new Set([exampleHost(guard.host, open.host), exampleHost(open.host)])
   const { headers, cookies, query } = other
   for (const host of hosts) {

@@ -112,6 +112,10 @@ t.test('needs no line for usual exceptions, or where no request gets past', asyn
     [{ ...admin, path: ['/admin/', '/admin/*'] }, rest],
     [admin, { ...rest, path: { regex: '\\.php$' } }],
     [all, admin],
+    [
+      { path: '/a/*', methods: ['GET'], auth, files: '/www/a' },
+      { path: '/*', files: '/www' },
+    ],
     [{ path: '/*', respond: { status: 503 } }, admin],
     [{ path: '/*', redirect: 'https://a.test/' }, admin],
     [{ path: '/*', file: 'closed.html' }, admin],

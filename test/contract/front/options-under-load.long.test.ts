@@ -130,6 +130,7 @@ function settings(version: number) {
   const limits = { bodyBytesMax: 1_000 + version }
   const routes = ROUTES.map(([path, route]) => ({
     path: path.split('?')[0],
+    listener: ['web', 'secure'],
     ...route,
     ...(!('redirect' in route) && { limits }),
   }))

@@ -190,7 +190,9 @@ export class Aries {
         file: join(this.#folder, `files/k/${user}-2000.txt`),
       }))
       const guard = lock && this.#lock(lock, rules, route.bcrypt)
-      return [...[...singleFiles, own].map((each) => ({ ...each, ...guard })), ...closed]
+      // All routes share their listeners, servers and files.
+      const terms = { ...guard, public: true }
+      return [...[...singleFiles, own].map((each) => ({ ...each, ...terms })), ...closed]
     })
     return {
       backends,
