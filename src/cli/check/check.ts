@@ -14,7 +14,6 @@ import { formatFile, Problems } from '../../config/text/problems.ts'
 import { virtualAddressesOf } from '../../config/virtual-addresses.ts'
 import { missingFiles } from '../../front/files/missing-files.ts'
 import { checkCertificates } from '../../front/listeners/certificates.ts'
-import { nodeWarnings } from '../../front/listeners/node-holes.ts'
 import { missingPrograms } from '../../node/commands/missing-programs.ts'
 import { acceptsReleases, loadServedConfig } from '../members/releases.ts'
 import { type ConfigOptions, configFileOf, mapFileOf } from '../terminal/options.ts'
@@ -164,7 +163,6 @@ export async function check(options: CheckOptions): Promise<void> {
       ...storeWarnings(config.store, await currentEnvironment()),
       ...ownStoreWarnings(config),
       ...certificateWarnings,
-      ...nodeWarnings(config),
       ...(await memberCertificateWarnings(config)),
     ]),
   ]
