@@ -30,7 +30,7 @@ export let assets: Assets | undefined
 /** `version`: value of the binding for version metadata. */
 export function configure(project: CloudflareProject, version: object): void {
   settings = project
-  Object.setPrototypeOf(env, hiddenEnvironment())
+  Object.setPrototypeOf(env, hiddenEnvironment(project))
   Object.assign(env, project.vars)
   for (const [name, exported] of Object.entries(project.classes)) {
     exports[exported] = new DurableObjectNamespace(name)
@@ -59,7 +59,7 @@ export function configure(project: CloudflareProject, version: object): void {
 }
 
 /** The environment, which has the secrets in production. The project can read it by name, but not list it. */
-function hiddenEnvironment(): object {
+function hiddenEnvironment({ missingSecrets }: CloudflareProject): object {
   const values = Object.entries(globalThis.process.env).map(([name, value = '']) => {
     const problem = valueProblem(name, value)
     return [
@@ -67,7 +67,12 @@ function hiddenEnvironment(): object {
       problem ? refused(name, problem) : { value: cleanValue(value), writable: true },
     ] as const
   })
-  return Object.defineProperties({}, Object.fromEntries(values))
+  // Code that compares a token with `undefined` may let everybody in.
+  const absent = missingSecrets.map((name) => {
+    const problem = `the required secret ${name} has no value; set it in the environment of each node`
+    return [name, refused(name, problem)] as const
+  })
+  return Object.defineProperties({}, Object.fromEntries([...absent, ...values]))
 }
 
 /** A variable that throws when it is read, until the project has its own of that name. */
@@ -87,13 +92,17 @@ function refused(name: string, problem: string): PropertyDescriptor {
   }
 }
 
-function processEnv({ vars, version, compatibility }: CloudflareProject, own: object): object {
+function processEnv(project: CloudflareProject, own: object): object {
+  const { vars, version, compatibility } = project
   if (!has(POPULATED_ENV, compatibility)) return {}
   const values = Object.entries({ ...vars, ...(version && { [version]: own }) })
   const texts = values.map(([name, value]) => {
     return [name, typeof value === 'string' ? value : JSON.stringify(value)] as const
   })
-  return Object.assign(Object.create(hiddenEnvironment()) as object, Object.fromEntries(texts))
+  return Object.assign(
+    Object.create(hiddenEnvironment(project)) as object,
+    Object.fromEntries(texts),
+  )
 }
 
 /** Properties that `await`, `JSON.stringify` and `console.log` read. */

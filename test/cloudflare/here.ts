@@ -50,6 +50,7 @@ export function projectHere(
     datasets: [],
     vars: {},
     missing: {},
+    missingSecrets: [],
     stores: storesOf(stores, folder),
     buckets,
     databases: {},

@@ -43,6 +43,8 @@ export interface CloudflareProject extends Project {
   /** Bindings to Analytics Engine. */
   readonly datasets: readonly string[]
   readonly vars: Readonly<Record<string, unknown>>
+  /** The required secrets without a value. None under `aries dev`, where code runs without them, as under wrangler. */
+  readonly missingSecrets: readonly string[]
   /** Why the other bindings cannot be used. */
   readonly missing: Readonly<Record<string, string>>
   readonly version: string | undefined

@@ -5,6 +5,7 @@ import { suggest } from '../../base/suggest.ts'
 import { EncodingError, GARBLED_MESSAGE } from '../../base/text.ts'
 import { valueAt, words } from '../../config/issues.ts'
 import type { BuildCommand } from '../../config/project.ts'
+import { DEV } from '../../config/running.ts'
 import type { Environment } from '../../config/text/interpolate.ts'
 import { formatFile, type KeyPath, Problems } from '../../config/text/problems.ts'
 import { patternOf } from './d1-migrations.ts'
@@ -129,6 +130,7 @@ class ProjectReader {
       ai: typeof ai === 'string' ? {} : ai,
       datasets,
       vars: variables.values,
+      missingSecrets: env[DEV] === '1' ? [] : variables.missing,
       missing,
       version: data.version_metadata?.binding,
       compatibility: { date: data.compatibility_date ?? '', flags: data.compatibility_flags ?? [] },

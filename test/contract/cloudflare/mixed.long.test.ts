@@ -6,11 +6,18 @@ import { CONFIG, configFolder } from '../../helpers/config-folder.ts'
 import { writeProject } from '../../helpers/project-cluster.ts'
 import { Scripted } from '../../helpers/scripted.ts'
 import { ScriptedCluster } from '../../helpers/scripted-cluster.ts'
+import { until } from '../../helpers/until.ts'
 
 const project = writeProject({
-  wrangler: { kv_namespaces: [{ binding: 'KV', id: 'kv' }] },
+  wrangler: {
+    kv_namespaces: [{ binding: 'KV', id: 'kv' }],
+    secrets: { required: ['ADMIN_TOKEN'] },
+  },
   files: {
-    'index.ts': `export default { async fetch(request, { KV }) {
+    'index.ts': `export default { async fetch(request, env) {
+      const { KV } = { ...env }
+      if (request.url.endsWith('/secret'))
+        return Response.json(request.headers.get('authorization') === 'Bearer ' + env.ADMIN_TOKEN)
       await KV.put('a', '', { expiration: 2 ** 32 })
       await KV.put('b', '', { expirationTtl: 2 ** 32 })
       return Response.json((await KV.list({ limit: 2 ** 32 })).keys)
@@ -39,6 +46,14 @@ t.test('`aries check` names `locale` until it is set', async (t) => {
   t.match(await check(), { code: 0, stderr: /locale: system/ })
   writeFileSync(config, `${readFileSync(config)}locale: cloudflare\n`)
   t.notMatch((await check()).stderr, /locale:/)
+})
+
+t.test('a request that reads a required secret without a value fails', async (t) => {
+  const headers = { authorization: 'Bearer undefined' }
+  t.equal((await fetch(`${app.cluster.url}/secret`, { headers })).status, 500)
+  await until('the log names it', () =>
+    app.cluster.logs(1_000).includes('the required secret ADMIN_TOKEN has no value'),
+  )
 })
 
 t.test('KV takes expirations after 2038', async (t) => {
