@@ -1,4 +1,4 @@
-/** What the linked folders of a project mean for its commands. Each machine has its own folders, which outlive a copy. */
+/** What the linked folders of a project mean for its commands, tasks and workers. Each machine has its own folders, which outlive a copy. */
 import { isLoopback, plainHost } from '../base/address.ts'
 import type { ConfigDocument } from './document.ts'
 import type { CommandConfig } from './schema/command.ts'
@@ -56,12 +56,41 @@ export function withLinkedFolders(
   return new Map(
     Array.from(commands, ([name, command]) => {
       const { lifecycle, divided } = judgeLinkedFolders(folders, command, map)
-      for (const i of divided) {
-        const path = linkedPathOf(folders[i]!)
-        const words = `each machine has its own ${path}, so the copies of the command ${name} would find different files there; give the command one node with \`pin\` in a named backend, or write \`{ path: ${path}, kind: shared }\` if all machines mount the same folder there, or \`kind: cache\` if their files may differ`
-        document.addUnlessStored(['push', 'linkedFolders', i], words)
-      }
+      const cure = 'give the command one node with `pin` in a named backend'
+      for (const i of divided)
+        refuse(document, folders, i, `the copies of the command ${name}`, cure)
       return [name, { ...command, lifecycle: command.lifecycle ?? lifecycle }]
     }),
   )
+}
+
+/**
+ * The same report for a project without commands. `pins`: of each task and class. Nothing says which of them writes to a
+ * folder, so it is enough that one of them stays on one machine.
+ */
+export function checkFoldersOfModules(
+  document: ConfigDocument,
+  pins: readonly (string | readonly string[] | undefined)[],
+  folders: readonly LinkedFolder[],
+  map: ClusterMap,
+): void {
+  const divided = pins.map((pin) => {
+    const places = { copies: 1, pin: pin === undefined ? undefined : [pin].flat() }
+    return judgeLinkedFolders(folders, places, map).divided
+  })
+  if (divided.some((each) => each.length === 0)) return
+  const cure = 'give the class that writes there one node with `pin`'
+  for (const i of divided[0] ?? []) refuse(document, folders, i, 'tasks and workers', cure)
+}
+
+function refuse(
+  document: ConfigDocument,
+  folders: readonly LinkedFolder[],
+  index: number,
+  who: string,
+  cure: string,
+): void {
+  const path = linkedPathOf(folders[index]!)
+  const words = `each machine has its own ${path}, so ${who} would find different files there; ${cure}, or write \`{ path: ${path}, kind: shared }\` if all machines mount the same folder there, or \`kind: cache\` if their files may differ`
+  document.addUnlessStored(['push', 'linkedFolders', index], words)
 }

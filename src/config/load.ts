@@ -13,7 +13,7 @@ import { checkForeignValues } from './foreign-values.ts'
 import { checkGuards } from './guard-checks.ts'
 import { validate } from './issues.ts'
 import { hasKeys, memberFiles, resolveKeys } from './keys.ts'
-import { withLinkedFolders } from './linked-folders.ts'
+import { checkFoldersOfModules, withLinkedFolders } from './linked-folders.ts'
 import { checkAdminTunnels, checkDoubles, type Listen, listenerListens } from './listens.ts'
 import { checkMap, presetOf } from './map.ts'
 import { checkNodeHoles } from './node-holes.ts'
@@ -175,6 +175,13 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
   }
   const commands =
     parsed && map && withLinkedFolders(document, backends.commands, parsed.push.linkedFolders, map)
+  if (parsed && map && commands?.size === 0) {
+    const pins = [
+      ...Array.from(routes.tasks, () => undefined),
+      ...Array.from(routes.classes.keys(), (name) => parsed.classes[name]?.pin),
+    ]
+    checkFoldersOfModules(document, pins, parsed.push.linkedFolders, map)
+  }
   // It reads the settings as they are written, so they have to be valid.
   const foreignWarnings = problems.count > 0 ? [] : checkForeignValues(document, routes.routes)
   if (

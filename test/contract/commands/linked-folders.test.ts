@@ -1,4 +1,4 @@
-/** What `push.linkedFolders` means for the lifecycle and the nodes of a command. */
+/** What `push.linkedFolders` means for the lifecycle and the nodes of a command, and for tasks and workers. */
 import t, { type Test } from 'tap'
 import { aries, type Outcome } from '../../helpers/aries.ts'
 
@@ -12,13 +12,20 @@ function check(
   nodes = [1, 2],
 ): Promise<Outcome> {
   const names = Object.keys(backends)
+  const served = `routes: [${names.map((name) => `{ path: /${name}, backend: ${name} }`).join()}]
+backends: { ${names.map((name) => `${name}: { command: node, ${backends[name]} }`).join()} }`
+  return checkServed(t, folders, served, nodes)
+}
+
+function checkServed(t: Test, folders: string, served: string, nodes = [1, 2]): Promise<Outcome> {
   const config = {
+    'api.mjs': 'export default () => new Response()',
+    'app.mjs': "import { Worker } from 'aries'; export default class extends Worker { fetch() {} }",
     'aries.yaml': `push: { linkedFolders: [${folders}] }
 key: a key of more than sixteen characters
 store: postgres://aries@127.0.0.1:1/aries
 listeners: [{ http: 127.0.0.1:1 }]
-routes: [${names.map((name) => `{ path: /${name}, backend: ${name} }`).join()}]
-backends: { ${names.map((name) => `${name}: { command: node, ${backends[name]} }`).join()} }
+${served}
 `,
     'cluster.yaml': `cluster: shop
 epoch: 1
@@ -61,4 +68,15 @@ t.test('copies on several machines are refused for each folder without a kind', 
       new RegExp(`yaml:1:.*linkedFolders\\[1\\].*command ${name} .*pin.*kind: shared`),
     )
   t.notMatch(stderr, 'media')
+})
+
+t.test('so are tasks and workers, unless a class stays on one machine', async (t) => {
+  const routes = 'routes: [{ path: /api, task: api.mjs }, { path: /*, worker: app.mjs, key: all }]'
+  const folders = '.next/cache, uploads'
+  t.match(await checkServed(t, folders, routes), {
+    code: 78,
+    stderr: /linkedFolders\[1\].* uploads, so tasks and workers would .*pin.*kind: shared/,
+  })
+  t.match(await checkServed(t, folders, `${routes}\nclasses: { app: { pin: n1 } }`), { code: 0 })
+  t.match(await checkServed(t, folders, routes, [1]), { code: 0 })
 })
