@@ -83,10 +83,13 @@ export class Delivery {
       remark(line)
     signal.throwIfAborted()
     const losses = [...new Set(all.flatMap((each) => each.losses))]
+    const replaced = all.find((each) => each.replacedClasses)?.replacedClasses
     const risks = [
       ...(packed ? [staleRisk(packed, commit, ledger), environmentRisk(all)] : []),
       losses.length > 0 &&
         `This removes ${losses.join(', ')}, which had traffic in the last 15 minutes.`,
+      replaced !== undefined &&
+        `The workers of ${replaced.added.join(', ')} start empty, and the state of ${replaced.removed.join(', ')} stays unused in the store. If you have renamed a module, keep its old file name in the configuration, and let that file export the class.`,
       all.some(({ hasLostDirectory }) => hasLostDirectory) &&
         'Outside its linked folders, the tasks and workers of this release will not find the files that they have written to their working directory, and cannot keep new files.',
       // A firewall may admit only the nodes, so this is no objection.

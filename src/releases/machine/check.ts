@@ -126,6 +126,7 @@ async function examine(check: Check): Promise<Checked> {
     hasModules: config.classes.size + config.tasks.size + (config.commands?.size ?? 0) > 0,
     addsModules,
     removesClasses: [...(before?.classes.keys() ?? [])].some((name) => !config.classes.has(name)),
+    replacedClasses: before && !check.isRollback ? replacedClasses(before, config) : undefined,
     trialMs: config.deploy.trialMs,
     rollout: 'parallel' as const,
     beforeProblem: role === 'node' ? await beforeProblemOf(config) : undefined,
@@ -280,6 +281,16 @@ function changesOf(
     ...(hasTraffic ? listeners.map((address) => `the listener ${address}`) : []),
   ]
   return { routes, commands, settings, losses }
+}
+
+/** The state of workers belongs to the name of their module's file. A project has migrations for its own classes. */
+function replacedClasses(before: Config, now: Config): Findings['replacedClasses'] {
+  const onlyIn = ({ classes, project }: Config, other: Config): string[] =>
+    Array.from(classes)
+      .filter(([name, { file }]) => file !== project?.file && !other.classes.has(name))
+      .map(([name]) => name)
+  const [removed, added] = [onlyIn(before, now), onlyIn(now, before)]
+  return removed.length > 0 && added.length > 0 ? { removed, added } : undefined
 }
 
 type TextsByName = ReadonlyMap<string, string>

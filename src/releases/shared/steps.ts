@@ -97,6 +97,8 @@ export interface Findings {
   readonly rollout?: 'parallel'
   /** A staged release keeps the classes that it removes, so only the accepted release shows who misses them. */
   readonly removesClasses?: boolean
+  /** Set if the push both removes and adds classes, as the rename of a module does. */
+  readonly replacedClasses?: { removed: string[]; added: string[] } | undefined
   /** Why this node cannot run `push.before`. */
   readonly beforeProblem?: string | undefined
   /** The names of the secret variables that `push.before` does not get. */

@@ -1,4 +1,5 @@
 /** One push migrates the states of workers, and changes the configuration. */
+import { readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import t from 'tap'
 import { stringify } from 'yaml'
@@ -80,4 +81,15 @@ await t.test('a configuration that passes is accepted with its migration', async
   t.same(await stop(), ['site'])
   t.same(await carts(), ['fixed'])
   t.same(await others(), ['fixed', 'fixed', 'site'])
+})
+
+await t.test('a push asks before the workers of a renamed module start empty', async (t) => {
+  const config = join(fleet.project, 'config/aries.yaml')
+  writeFileSync(config, readFileSync(config, 'utf8').replace('../cart.js', '../basket.js'))
+  renameSync(join(fleet.project, 'cart.js'), join(fleet.project, 'basket.js'))
+  const { code, stderr } = await fleet.aries('push', '--trial', '0')
+  t.not(code, 0)
+  t.match(stderr, 'The workers of basket start empty, and the state of cart stays unused')
+  t.equal((await fleet.aries('push', '--trial', '0', '--yes')).code, 0)
+  t.equal((await fleet.aries('rollback')).code, 0, 'the way back needs no answer')
 })
