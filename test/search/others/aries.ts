@@ -190,9 +190,7 @@ export class Aries {
         file: join(this.#folder, `files/k/${user}-2000.txt`),
       }))
       const guard = lock && this.#lock(lock, rules, route.bcrypt)
-      // All routes share their listeners, servers and files.
-      const terms = { ...guard, public: true }
-      return [...[...singleFiles, own].map((each) => ({ ...each, ...terms })), ...closed]
+      return [...[...singleFiles, own].map((each) => ({ ...each, ...guard })), ...closed]
     })
     return {
       backends,
@@ -202,6 +200,7 @@ export class Aries {
         name: 'all',
         proxyProtocol: { from: [BALANCER], timeoutMs: 60_000 },
       })),
+      // All routes share their listeners, servers and files on purpose.
       routes: [
         { path: '/version', respond: { body: String(this.#version) } },
         // The front removes `X-User` from requests only while a login names it.
@@ -219,7 +218,7 @@ export class Aries {
         ].map((condition) => ({ path: '/*', ...condition, respond: { status: 500 } })),
         ...routes,
         { path: '/*', upstreams: [this.#urls['rest']] },
-      ],
+      ].map((route) => ({ ...route, public: true })),
       // No time limit may turn a busy machine into refusals.
       front: {
         shards,
