@@ -67,7 +67,8 @@ export class UpstreamPools {
   acquire(target: Target, waiter: PoolWaiter, isNew: boolean): void {
     const { http2, process, poolKey } = target
     let pools = this.#http1
-    if (waiter.upgrade !== true) {
+    // A task hands a WebSocket on and opens no tunnel, so its request needs no connection of its own.
+    if (waiter.upgrade !== true || process === 'pool') {
       if (http2 !== undefined) pools = this.#http2
       else if (process !== undefined) pools = this.#linked
     }

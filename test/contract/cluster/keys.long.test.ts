@@ -81,7 +81,8 @@ t.test('no member is suspected during a blocked loop and a key rotation under lo
   t.match(metrics, new RegExp(`aries_gossip_opened_total\\{[^}]*key="${id}"[^}]*\\} [1-9]`))
   t.equal(suspicions(), before, 'nobody was suspected')
 
-  const moved = await aries(['move', 'counter/k1', 'n1', ...admin], {})
+  const withKey = { env: { ...env('n1'), ARIES_CONFIG: cluster.configFile } }
+  const moved = await aries(['move', 'counter/k1', 'n1', ...admin], withKey)
   t.equal(moved.code, 0, moved.stderr)
   await traffic.end(t)
   if (!t.passing()) t.comment(cluster.logs())
