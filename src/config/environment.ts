@@ -93,6 +93,11 @@ function exportedNow(): { values: Record<string, string>; origins: Origins } | u
   return { values: Object.fromEntries(entries), origins }
 }
 
+/** Whether the code of users gets the variable from the environment file. */
+export function isFromEnvironmentFile(name: string): boolean {
+  return exportedNow()?.values[name] !== undefined
+}
+
 /** The variables of a new process that runs the code of users: as a new start of the service would set them. See `withoutSecrets`. */
 export function environmentForCode({
   cwd,

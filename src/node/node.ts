@@ -148,8 +148,8 @@ export class Node {
     } else await parts.gossip.leave()
     let isStopping = true
     if (this.#stopMs !== undefined) void parts.runningWork.hurryStop(this.#stopMs, () => isStopping)
-    const copiesEnded = parts.copies.end(true).then(() => parts.relay.close())
-    await Promise.all([parts.children.stop(planned), parts.jobs.stop(), copiesEnded])
+    const programsEnded = Promise.all([parts.copies.end(true), parts.jobs.stop()])
+    await Promise.all([parts.children.stop(planned), programsEnded.then(() => parts.relay.close())])
     isStopping = false
     await Promise.all([parts.lease.stop(), planned && parts.gossip.leave()])
     await this.#rpc.stop()
@@ -314,11 +314,7 @@ export class Node {
       }),
       ...(codeWarnings.length > 0 && { codeWarnings }),
       ...(lease.trouble !== undefined && { storeOutage: this.#parts.outage.status }),
-      processes: [
-        ...this.#parts.oldProcesses.describe(children.infos),
-        ...jobs.infos,
-        ...this.#parts.relay.infos,
-      ],
+      processes: [...this.#parts.oldProcesses.describe(children.infos), ...this.#parts.relay.infos],
       ...(copies.infos.length > 0 && { copies: copies.infos }),
     })
   }

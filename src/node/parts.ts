@@ -193,13 +193,11 @@ export function nodeParts(
   const relay = new RelayProcess({
     log,
     world,
-    setup: () => ({
-      node,
-      logLevel: log.level,
+    copies: {
       place: { host: bindOf(entry), ports: portsOf(entry.ports) },
-      tokens: tokens.current,
-    }),
-    onPrinted: (lines) => printed.add(lines),
+      tokens: () => tokens.current,
+      onPrinted: (lines) => printed.add(lines),
+    },
   })
   member.onTokens = async () => {
     await Promise.all([children.setTokens(tokens.current), relay.setTokens(tokens.current)])
@@ -278,7 +276,7 @@ export function nodeParts(
     { store, log: log.child({ component: 'lease' }), world },
     { node, leaseMs: started.host.leaseMs },
     {
-      onLeaseExtended: (leftMs) => jobs.onLeaseExtended(leftMs),
+      onLeaseExtended: (leftMs) => relay.extendLease(leftMs),
       onLeaseGranted: (newIncarnation) => {
         gossip.setMeta({ incarnation: newIncarnation })
         // Workers that a host process holds under an older incarnation are void.
@@ -431,7 +429,7 @@ export function nodeParts(
   const scheduled = new ScheduledWorkers({ ownership, log, world })
 
   const jobs = new Jobs(
-    { store, membership: gossip, placer, peers, log, world },
+    { store, relay, membership: gossip, placer, peers, log, world },
     {
       node,
       config: started,
@@ -492,7 +490,10 @@ export function nodeParts(
         connections: await store.connectionRoom?.(storeConnectionsOf(hosts.max)),
         memory: memory.machine,
         ports: portsOf(entry.ports),
-        listening: { all: children.infos.length + relay.infos.length, shared: hosts.ports.length },
+        listening: {
+          all: children.infos.length + Number(relay.port !== 0),
+          shared: hosts.ports.length,
+        },
       }),
     },
   )

@@ -352,7 +352,7 @@ export interface Rpc {
 
 /** A process of a node. */
 export interface ProcessInfo {
-  /** `spare`: an idle host process that replaces one that dies. `keeper`: runs the node's jobs. `relay`: runs its commands. */
+  /** `spare`: an idle host process that replaces one that dies. `relay`: runs the node's copies and jobs. `keeper`: runs the jobs of a node of 0.9.0. */
   readonly role: 'pool' | 'host' | 'spare' | 'keeper' | 'relay'
   readonly pid: number
   /** 0 while it is not listening. */

@@ -17,7 +17,12 @@ import {
   TO_TARGET,
   type WireMessage,
 } from '../../src/host/moves/protocol/messages.ts'
-import { encodeOutput, gapFrame, OutputDecoder, STREAM } from '../../src/node/jobs/keeper/output.ts'
+import {
+  encodeOutput,
+  gapFrame,
+  OutputDecoder,
+  STREAM,
+} from '../../src/node/commands/relay/job-output.ts'
 import { encodeCheckpoint } from '../../src/store/checkpoint.ts'
 import { formatOwner, parseOwner } from '../../src/wire/headers.ts'
 import { ChunkDecoder } from '../../src/wire/http1/body-reader.ts'

@@ -1,6 +1,6 @@
 /** The variables of a program that a node runs as it is. */
 import { delimiter, dirname, join } from 'node:path'
-import { environmentForCode } from '../../config/environment.ts'
+import { environmentForCode, isFromEnvironmentFile } from '../../config/environment.ts'
 import { IN_COMMAND } from '../../config/running.ts'
 import type { CommandConfig } from '../../config/schema/command.ts'
 import type { Config } from '../../config/schema.ts'
@@ -18,10 +18,12 @@ export function commandEnvironment(
 ): NodeJS.ProcessEnv {
   const env = environmentForCode({ ...codeStart, cwd })
   for (const each of [...NAMED_SECRETS, ...secretVariables, NOTIFY_SOCKET]) delete env[each]
+  const packages = join(cwd, 'node_modules/.bin')
+  const node = dirname(process.execPath)
   const path = (own?.['PATH'] ?? env['PATH'] ?? USUAL_PATH).split(delimiter)
-  // A folder such as /usr/bin must not get ahead of the folders that the operator has put before it.
-  const first = [join(cwd, 'node_modules/.bin'), dirname(process.execPath)].filter(
-    (folder) => !path.includes(folder),
-  )
-  return { ...env, ...own, PATH: [...first, ...path].join(delimiter), [IN_COMMAND]: name }
+  // Nothing gets ahead of the folders that the owner has written down, and /usr/bin keeps its place among the others.
+  const mayLead = own?.['PATH'] ? [] : isFromEnvironmentFile('PATH') ? [packages] : [packages, node]
+  const first = mayLead.filter((folder) => !path.includes(folder))
+  const folders = new Set([...first, ...path, packages, node])
+  return { ...env, ...own, PATH: [...folders].join(delimiter), [IN_COMMAND]: name }
 }

@@ -1,7 +1,7 @@
 /** Finds the commands that this machine cannot start, before anything tries to. */
 import type { Config } from '../../config/schema.ts'
+import { programProblem } from '../../programs/launch.ts'
 import { commandEnvironment } from './environment.ts'
-import { programProblem } from './relay/program.ts'
 
 /** One text with advice for each. `node`: only the commands that this node runs. */
 export async function missingPrograms(config: Config, node?: string): Promise<string[]> {

@@ -1,70 +1,139 @@
-/** The control loop's side of the relay, which is started with the first copy. */
+/** The control loop's side of the relay, which is started with the first copy or job. */
 import { entryUrl } from '../../base/child-process.ts'
 import type { MemberCredentials } from '../../base/keys.ts'
 import { addLimitCount } from '../../base/limits.ts'
+import type { ListenPlace } from '../../base/listen.ts'
 import type { Logger } from '../../base/log.ts'
-import type { World } from '../../base/world.ts'
+import { machineMs } from '../../base/machine-clock.ts'
+import { sleep, type World } from '../../base/world.ts'
+import { ProcessTree } from '../../programs/process-tree.ts'
+import { processEntry } from '../../programs/processes.ts'
+import type { ProgramUsage } from '../../programs/program.ts'
 import type { PrintedLine } from '../../wire/printed.ts'
 import type { ProcessInfo } from '../../wire/rpc.ts'
-import type { GroupUsage } from '../jobs/keeper/process-group.ts'
 import { Child } from '../processes/child.ts'
 import type { RelayMethods } from './relay/main.ts'
-import type { CopyEvents, CopyStart, RelaySetup, ServedToRelay } from './relay/relay-ipc.ts'
+import type {
+  CopyEvents,
+  CopyStart,
+  JobEvents,
+  JobStart,
+  ServedToRelay,
+} from './relay/relay-ipc.ts'
 
 const SHUTDOWN_MS = 1_000
+/** After so many seconds without a message, the relay is replaced. That kills its programs, so a slow relay gets long. */
+const SILENT_SECONDS_MAX = { stopped: 5, other: 120 }
 
 interface RelayProcessDeps {
   readonly log: Logger
   readonly world: World
-  readonly setup: () => RelaySetup
-  readonly onPrinted: (lines: readonly PrintedLine[]) => void
+  /** Absent on a node that runs only jobs. */
+  readonly copies?: {
+    readonly place: ListenPlace
+    readonly tokens: () => MemberCredentials
+    readonly onPrinted: (lines: readonly PrintedLine[]) => void
+  }
+}
+
+interface Run {
+  readonly events: Partial<Record<keyof CopyEvents, (params: never) => void>>
+  /** The relay has ended in this way, and has taken the program with it. */
+  readonly onLost: (why: string) => void
+  pid?: number | undefined
 }
 
 /** Runs the processes of copies. */
 export type CopyRunner = Pick<RelayProcess, 'port' | 'usageOf' | 'start' | 'stop'>
 
 export class RelayProcess {
+  /** 0 while the relay does not listen. */
+  port = 0
   readonly #deps: RelayProcessDeps
-  readonly #copies = new Map<string, CopyEvents>()
+  readonly #runs = new Map<string, Run>()
   #child: Child<RelayMethods> | undefined
-  #usages: ReadonlyMap<string, GroupUsage> = new Map()
+  #usages: ReadonlyMap<string, ProgramUsage | undefined> = new Map()
   #restarts = 0
+  #silentSeconds = 0
+  #leaseUntilMs = 0
 
   constructor(deps: RelayProcessDeps) {
     this.#deps = deps
   }
 
-  get port(): number {
-    return this.#child?.port ?? 0
-  }
-
   get infos(): ProcessInfo[] {
-    const { pid = 0, port = 0 } = this.#child ?? {}
-    return pid === 0 ? [] : [{ role: 'relay', pid, port, generation: 1, restarts: this.#restarts }]
+    const [pid, port] = [this.#child?.pid, this.port]
+    return pid ? [{ role: 'relay', pid, port, generation: 1, restarts: this.#restarts }] : []
   }
 
-  usageOf(id: string): GroupUsage | undefined {
+  /** The rest of the node's lease. At its end, the relay kills the jobs that need it. */
+  get leaseMs(): number {
+    return Math.max(0, this.#leaseUntilMs - machineMs())
+  }
+
+  extendLease(leftMs: number): void {
+    this.#leaseUntilMs = machineMs() + leftMs
+    this.#child?.tell('lease', { leftMs })
+  }
+
+  /** Undefined before the first measurement. */
+  usageOf(id: string): ProgramUsage | undefined {
     return this.#usages.get(id)
   }
 
   /** `events.gone` always follows, but never during this call. */
   start(copy: CopyStart, events: CopyEvents): void {
-    this.#copies.set(copy.id, events)
-    this.#child ??= this.#startChild()
-    this.#child.tell('start', { copy })
+    const { id } = copy
+    const { place, tokens } = this.#deps.copies!
+    const child = this.#add(id, events, (how) => {
+      events.failed({ id, end: { how, output: '', wasKilled: true } })
+      events.gone({ id })
+    })
+    child.tell('tokens', { tokens: tokens() })
+    child.tell('startCopy', { copy, place })
   }
 
+  /** `gone` always follows, but never during this call. */
+  startJob(job: JobStart, gone: JobEvents['gone']): void {
+    const { id } = job
+    const child = this.#add(id, { gone }, (how) => {
+      gone({ id, end: { exitCode: null, signal: null, why: `it ${how}` }, isKnown: false })
+    })
+    child.tell('startJob', { job })
+  }
+
+  /** Gives a copy or job its stop signal, and kills it if it does not end in time. */
   stop(id: string): void {
     this.#child?.tell('stop', { id })
+  }
+
+  signal(job: string, signal: NodeJS.Signals): void {
+    this.#child?.tell('signal', { id: job, signal })
+  }
+
+  /** See `OutputLog.read`. */
+  read(job: string, at: number): void {
+    this.#child?.tell('read', { id: job, at })
+  }
+
+  /** See `JobProcess.input`. */
+  async input(job: string, bytes: Uint8Array | undefined): Promise<boolean> {
+    return (await this.#child?.ipc.call('input', { id: job, bytes }).catch(() => false)) ?? false
   }
 
   async setTokens(tokens: MemberCredentials): Promise<void> {
     await this.#child?.ipc.call('tokens', { tokens }).catch(() => undefined)
   }
 
-  /** Ends the relay, and with it every remaining copy. */
+  /** Ends the relay, and with it every remaining program. */
   async close(): Promise<void> {
     await this.#child?.stop(SHUTDOWN_MS)
+  }
+
+  #add(id: string, events: Run['events'], onLost: Run['onLost']): Child<RelayMethods> {
+    this.#runs.set(id, { events, onLost })
+    this.#child ??= this.#startChild()
+    return this.#child
   }
 
   #startChild(): Child<RelayMethods> {
@@ -72,47 +141,63 @@ export class RelayProcess {
       role: 'relay',
       entry: entryUrl('node/commands/relay/main.ts'),
       detached: true,
-      setup: this.#deps.setup(),
+      setup: {},
+      onMessage: () => {
+        this.#silentSeconds = 0
+      },
       onExit: (how) => this.#onExit(how),
     })
-    // `onExit` reports a start that has failed.
-    const listening = child.start().catch(() => undefined)
-    const of = (id: string): CopyEvents | undefined => this.#copies.get(id)
-    // A copy may be ready before the relay listens, and fronts need both ports. The order of events stays.
-    const later =
-      <P extends { id: string }>(handle: (params: P) => void) =>
-      (params: P): void =>
-        void listening.then(() => handle(params))
     child.ipc.serve<Omit<ServedToRelay, 'ready'>>({
-      started: later((params) => of(params.id)?.started(params)),
-      delayed: later((params) => of(params.id)?.delayed(params)),
-      'copy-ready': later((params) => of(params.id)?.ready(params)),
-      open: later((params) => of(params.id)?.open(params)),
-      failed: later((params) => of(params.id)?.failed(params)),
-      gone: later(({ id }) => this.#onGone(id)),
+      event: ({ name, params }) => {
+        const run = this.#runs.get(params.id)
+        if (run && name === 'started') run.pid = params.pid
+        if (name === 'gone') this.#runs.delete(params.id)
+        run?.events[name]?.(params as never)
+      },
+      listening: ({ port }) => {
+        this.port = port
+      },
       usage: ({ usages }) => {
         this.#usages = usages
       },
-      printed: ({ lines }) => this.#deps.onPrinted(lines),
+      printed: ({ lines }) => this.#deps.copies?.onPrinted(lines),
       limit: addLimitCount,
     })
+    // `onExit` reports a start that has failed.
+    child.start().then(
+      () => this.#watch(child),
+      () => undefined,
+    )
+    child.tell('lease', { leftMs: this.leaseMs })
     return child
   }
 
-  #onGone(id: string): void {
-    const events = this.#copies.get(id)
-    this.#copies.delete(id)
-    events?.gone({ id })
+  /** Counts rounds and not time, so that a pause of the whole machine is no silence. */
+  async #watch(child: Child<RelayMethods>): Promise<void> {
+    // The start has used up a part of the lease.
+    child.tell('lease', { leftMs: this.leaseMs })
+    while (child.pid !== 0) {
+      const isStopped = processEntry(child.pid)?.isStopped
+      if (++this.#silentSeconds > SILENT_SECONDS_MAX[isStopped ? 'stopped' : 'other']) {
+        this.#deps.log.error(
+          'the relay process does not answer, so it is replaced, and its copies and jobs are killed; check whether a signal or a debugger stopped it',
+        )
+        return child.kill()
+      }
+      await sleep(this.#deps.world.clock, 1_000)
+    }
   }
 
-  /** The guards of the relay kill its copies. */
-  #onExit(relayEnd: string): void {
+  #onExit(how: string): void {
+    const runs = [...this.#runs.values()]
+    this.#runs.clear()
     this.#child = undefined
+    this.#usages = new Map()
+    this.port = 0
     this.#restarts++
-    const how = `was killed because the relay process of the node ${relayEnd}; see the log of the node`
-    for (const [id, events] of Array.from(this.#copies)) {
-      events.failed({ id, end: { how, output: '', wasKilled: true } })
-      this.#onGone(id)
-    }
+    // The guard of the relay does the same, but may have been killed with it.
+    for (const { pid } of runs) if (pid) new ProcessTree(pid).signalAll('SIGKILL')
+    for (const { onLost } of runs)
+      onLost(`was killed because the relay process of the node ${how}; see the log of the node`)
   }
 }

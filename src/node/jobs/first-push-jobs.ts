@@ -5,6 +5,7 @@ import { realWorld, sleep } from '../../base/world.ts'
 import type { Config } from '../../config/schema.ts'
 import { openStore } from '../../store/drivers/open.ts'
 import type { Store } from '../../store/store.ts'
+import { RelayProcess } from '../commands/relay-process.ts'
 import { activeNodes, belongsToAnother, clusterOf } from '../ownership/enter-store.ts'
 import { Lease } from '../ownership/lease.ts'
 import { JobTable } from './job-table.ts'
@@ -63,13 +64,14 @@ export class FirstPushJobs {
   async #begin(config: Config): Promise<Visit> {
     const [node, log, world] = [this.#node, this.#log, realWorld]
     const store = await openStore({ log }, config.store)
+    const relay = new RelayProcess({ log, world })
     const ignore = (): void => undefined
     const fence = (): void => own.fence()
     const lease = new Lease(
       { store, log, world },
       { node, leaseMs: config.host.leaseMs },
       {
-        onLeaseExtended: (leftMs) => own.runner.extended(leftMs),
+        onLeaseExtended: (leftMs) => relay.extendLease(leftMs),
         onLeasePaused: fence,
         onLeaseLost: fence,
         onNodeReplaced: fence,
@@ -81,12 +83,13 @@ export class FirstPushJobs {
     const init = { node, incarnation: () => lease.incarnation }
     const table = new JobTable({ store }, { ...init, queueMax: config.jobs.queueMax })
     const own: OwnJobs = new OwnJobs(
-      { table, log, world },
+      { table, relay, log, world },
       { node, limits: config.jobs },
       { jobEnded: () => void this.#leaveIfIdle(), jobStarted: ignore },
     )
     const end = async (): Promise<void> => {
       await own.stop()
+      await relay.close()
       await lease.stop()
       await store.close()
     }

@@ -20,12 +20,12 @@ import {
   type JobUsage,
 } from '../../wire/job.ts'
 import type { Peers } from '../../wire/peers.ts'
-import type { ProcessInfo } from '../../wire/rpc.ts'
+import { readOutput } from '../commands/relay/job-output.ts'
+import type { RelayProcess } from '../commands/relay-process.ts'
 import type { Placer } from '../placement/placer.ts'
 import { findModule } from './job-folders.ts'
 import { JobStarter } from './job-starter.ts'
 import { JobTable } from './job-table.ts'
-import { readOutput } from './keeper/output.ts'
 import { OwnJobs } from './own-jobs.ts'
 import { PushJobs } from './push-jobs.ts'
 
@@ -42,6 +42,7 @@ const FOLLOWERS_MAX = 64
 
 export interface JobsDeps {
   readonly store: JobStore
+  readonly relay: RelayProcess
   readonly membership: Membership
   readonly placer: Placer
   readonly peers: Peers<NodeCalls>
@@ -71,14 +72,14 @@ export class Jobs {
   #followers = 0
 
   constructor(deps: JobsDeps, init: JobsInit) {
-    const { store, log, world, membership } = deps
+    const { store, relay, log, world, membership } = deps
     const { node, incarnation } = init
     const limits = init.config.jobs
     this.#deps = deps
     this.#init = init
     this.#table = new JobTable({ store }, { node, incarnation, queueMax: limits.queueMax })
     this.#own = new OwnJobs(
-      { table: this.#table, log, world },
+      { table: this.#table, relay, log, world },
       { node, limits, nodeEnv: init.config.codeStart?.nodeEnv },
       { jobEnded: () => this.#onJobEnded(), jobStarted: init.jobStarted },
     )
@@ -88,7 +89,7 @@ export class Jobs {
       {
         node,
         limits,
-        mayStart: () => incarnation() !== 0 && this.#own.runner.leaseMs > 0 && init.acceptsJobs(),
+        mayStart: () => incarnation() !== 0 && relay.leaseMs > 0 && init.acceptsJobs(),
         capacity: () => this.#capacity,
         room: () => {
           const used = membership.member(node)?.load?.memoryBytes ?? 0
@@ -107,12 +108,8 @@ export class Jobs {
     return this.#own.workingDirectories
   }
 
-  get infos(): ProcessInfo[] {
-    return this.#own.runner.infos
-  }
-
   get usages(): readonly JobUsage[] {
-    return this.#own.runner.usages
+    return this.#own.usages
   }
 
   start(): void {
@@ -135,11 +132,6 @@ export class Jobs {
         'could not record the jobs of this node in the store, so `aries jobs` may show old states; check the store',
       )
     })
-  }
-
-  /** The lease of this node ends after `leftMs`, unless this is called again. */
-  onLeaseExtended(leftMs: number): void {
-    this.#own.runner.extended(leftMs)
   }
 
   onLeaseLost(): void {

@@ -8,12 +8,12 @@ import { environmentForCode } from '../../config/environment.ts'
 import type { Config } from '../../config/schema.ts'
 import { formatQuantity } from '../../config/text/units.ts'
 import type { JobRoom } from '../../store/store.ts'
-import { isEnding, type JobInfo, type PushJob } from '../../wire/job.ts'
+import { isEnding, type JobInfo, type JobUsage, type PushJob } from '../../wire/job.ts'
+import { readOutput } from '../commands/relay/job-output.ts'
+import type { JobEnd, JobStart } from '../commands/relay/relay-ipc.ts'
+import type { RelayProcess } from '../commands/relay-process.ts'
 import type { JobModule } from './job-folders.ts'
-import { JobRunner } from './job-runner.ts'
 import type { JobEntry, JobTable } from './job-table.ts'
-import type { JobEnd, JobStart } from './keeper/keeper-ipc.ts'
-import { readOutput } from './keeper/output.ts'
 
 const RETRY_MS = 500
 const POLL_MS = 50
@@ -23,7 +23,7 @@ export const INPUT_WAIT_MS = 90_000
 const READER_WAIT_MS = 30_000
 /** At the stop of the node, how long the store may take to record the ends of the jobs. */
 const RECORD_MS = 2_000
-/** A job that has ended its node or its keeper this often is not tried again. */
+/** A job that has ended its node or its relay this often is not tried again. */
 const RUNS_MAX = 5
 
 /** The environment variables of the node that a job gets. */
@@ -50,6 +50,7 @@ interface OwnJob {
 
 interface OwnJobsDeps {
   readonly table: JobTable
+  readonly relay: RelayProcess
   readonly log: Logger
   readonly world: World
 }
@@ -67,7 +68,7 @@ interface OwnJobsEvents {
   readonly jobStarted: (cpu: number) => void
 }
 
-/** Whether a job is queued again after the death of its node or its keeper. */
+/** Whether a job is queued again after the death of its node or its relay. */
 export function mayRunAgain({ restart, runs, drainedRuns = 0 }: JobInfo): boolean {
   return restart && runs - drainedRuns < RUNS_MAX
 }
@@ -91,7 +92,6 @@ export class OwnJobs {
   readonly #deps: OwnJobsDeps
   readonly #init: OwnJobsInit
   readonly #events: OwnJobsEvents
-  readonly runner: JobRunner
   /** The last job of a push as this node knows it. The store may lose its record. */
   lastOfPush: JobInfo | undefined
   readonly #running = new Map<string, OwnJob>()
@@ -106,9 +106,6 @@ export class OwnJobs {
     this.#deps = deps
     this.#init = init
     this.#events = events
-    const { node, limits } = init
-    const setup = { node, logLevel: deps.log.level, outputBytesMax: limits.outputBytesMax }
-    this.runner = new JobRunner(deps, setup, (id, end, known) => this.#end(id, end, known))
   }
 
   get ids(): readonly string[] {
@@ -117,6 +114,14 @@ export class OwnJobs {
 
   get workingDirectories(): string[] {
     return Array.from(this.#running.values(), ({ cwd }) => cwd)
+  }
+
+  /** The resource use of the jobs that have been measured. */
+  get usages(): JobUsage[] {
+    return this.ids.flatMap((id) => {
+      const usage = this.#deps.relay.usageOf(id)
+      return usage ? { id, ...usage } : []
+    })
   }
 
   get counts(): { readonly running: number; readonly ended: number } {
@@ -156,7 +161,7 @@ export class OwnJobs {
     let free = whole.memoryBytes - memoryBytes
     for (const [id, { info }] of this.#running) {
       cpu -= info.cpu
-      free -= Math.max(0, info.memoryBytes - (this.runner.usage(id)?.memoryBytes ?? 0))
+      free -= Math.max(0, info.memoryBytes - (this.#deps.relay.usageOf(id)?.memoryBytes ?? 0))
     }
     return { cpu, memoryBytes: free }
   }
@@ -164,20 +169,20 @@ export class OwnJobs {
   /** Runs a job that the store already records as running here. */
   begin(info: JobInfo, { file, folder }: JobModule): void {
     const { id, args, restart } = info
-    this.#begin(info, { file, args, cwd: folder, env: this.#environment(id), restart })
+    const argv = [process.execPath, file, ...args]
+    const env = this.#environment(id)
+    this.#begin(info, { argv, cwd: folder, env, needsLease: restart, sparesDaemons: true })
   }
 
   /** Like `begin`. */
-  beginForPush(info: JobInfo, { argv: [file, ...args], cwd, env, timeoutMs }: PushJob): void {
+  beginForPush(info: JobInfo, { argv, cwd, env, timeoutMs }: PushJob): void {
     const { id } = info
     this.lastOfPush = info
     const job = this.#begin(info, {
-      file: file!,
-      isProgram: true,
-      args,
+      argv,
       cwd,
       env: { ...env, ARIES_JOB: id, ARIES_NODE: this.#init.node },
-      restart: true,
+      needsLease: true,
     })
     job.limitTimer = this.#deps.world.clock.after(timeoutMs, () => {
       job.why = `it took over ${formatQuantity(timeoutMs, 'ms')} (push.beforeTimeoutMs)`
@@ -185,7 +190,10 @@ export class OwnJobs {
     })
   }
 
-  #begin(info: JobInfo, start: Omit<JobStart, 'id' | 'folder' | 'input' | 'attached'>): OwnJob {
+  #begin(
+    info: JobInfo,
+    start: Pick<JobStart, 'argv' | 'cwd' | 'env' | 'needsLease' | 'sparesDaemons'>,
+  ): OwnJob {
     const { id, attached } = info
     const input = info.input && info.runs === 1
     const why =
@@ -206,19 +214,23 @@ export class OwnJobs {
     if (input)
       job.inputTimer = this.#deps.world.clock.after(INPUT_WAIT_MS, () => void this.feed(id, []))
     this.#deps.log.info(
-      { job: id, module: info.isOfPush ? info.module : start.file },
+      { job: id, module: info.isOfPush ? info.module : start.argv[1] },
       'job started',
     )
     this.#events.jobStarted(info.cpu)
     this.#forgetOutput(id)
-    void this.runner.start({ ...start, id, folder: this.folder(id), input, attached })
+    const { outputBytesMax, graceMs } = this.#init.limits
+    this.#deps.relay.startJob(
+      { ...start, id, folder: this.folder(id), hasInput: input, attached, outputBytesMax, graceMs },
+      ({ end, isKnown }) => this.#end(id, end, isKnown),
+    )
     return job
   }
 
   /** A reader that wants the whole output has read everything before `at`. */
   hasRead(id: string, at: number): void {
     this.#running.get(id)?.readerTimer?.cancel()
-    this.runner.read(id, at)
+    this.#deps.relay.read(id, at)
   }
 
   readerLeft(id: string): void {
@@ -226,7 +238,7 @@ export class OwnJobs {
     if (!job) return
     job.readerTimer?.cancel()
     job.readerTimer = this.#deps.world.clock.after(READER_WAIT_MS, () => {
-      this.runner.read(id, Number.POSITIVE_INFINITY)
+      this.#deps.relay.read(id, Number.POSITIVE_INFINITY)
     })
   }
 
@@ -239,12 +251,12 @@ export class OwnJobs {
     if (!job) return false
     job.inputTimer?.cancel()
     try {
-      for await (const piece of pieces) if (!(await this.runner.input(id, piece))) return true
+      for await (const piece of pieces) if (!(await this.#deps.relay.input(id, piece))) return true
     } catch {
       // A terminal that disconnects ends the input, but not the job.
       job.why ??= 'its standard input was interrupted'
     }
-    await this.runner.input(id, undefined)
+    await this.#deps.relay.input(id, undefined)
     return true
   }
 
@@ -284,7 +296,7 @@ export class OwnJobs {
         continue
       const job = this.#running.get(id)
       if (job) job.why = 'it runs on another node'
-      this.runner.signal(id, 'SIGKILL')
+      this.#deps.relay.signal(id, 'SIGKILL')
     }
   }
 
@@ -312,7 +324,6 @@ export class OwnJobs {
     while (this.#running.size > 0 && clock.nowMs() < untilMs) await sleep(clock, POLL_MS)
     await Promise.race([Promise.all(this.#recording.keys()), sleep(clock, RECORD_MS)])
     this.#stopping = true
-    await this.runner.stop()
   }
 
   #endByNode(id: string, why: 'drained' | 'fenced'): void {
@@ -325,8 +336,8 @@ export class OwnJobs {
   }
 
   #signal(id: string, signal: NodeJS.Signals | undefined): void {
-    if (signal) this.runner.signal(id, signal)
-    else this.runner.end(id, this.#init.limits.graceMs)
+    if (signal) this.#deps.relay.signal(id, signal)
+    else this.#deps.relay.stop(id)
   }
 
   #end(id: string, end: JobEnd, known: boolean): void {

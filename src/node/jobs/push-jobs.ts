@@ -5,8 +5,8 @@
 import { AriesError } from '../../base/errors.ts'
 import type { Clock } from '../../base/world.ts'
 import type { JobInfo, JobProgress, PushJob } from '../../wire/job.ts'
+import { OutputDecoder, STREAM } from '../commands/relay/job-output.ts'
 import type { JobTable } from './job-table.ts'
-import { OutputDecoder, STREAM } from './keeper/output.ts'
 import { isOrphaned, lostJob, type OwnJobs } from './own-jobs.ts'
 
 const NEW_ENTRY = { version: 0, incarnation: 0 }

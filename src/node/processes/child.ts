@@ -27,7 +27,7 @@ const ANSWER_MS = 500
 const IMAGE_FILE = 4
 
 export interface ChildInit {
-  readonly role: 'pool' | 'host' | 'keeper' | 'relay'
+  readonly role: 'pool' | 'host' | 'relay'
   readonly entry: URL
   readonly execArgv?: readonly string[]
   readonly codeStart?: CodeStart | undefined

@@ -1,26 +1,21 @@
 /** One run of `push.check` on the computer that pushes. */
 
-import { spawn } from 'node:child_process'
-import { once } from 'node:events'
-import { setTimeout as sleep } from 'node:timers/promises'
+import { StringDecoder } from 'node:string_decoder'
 import { milliseconds } from '../../admin/text.ts'
 import { ENVIRONMENT_FILE } from '../../base/environment-file.ts'
-import { signalGroup } from '../../base/signals.ts'
 import type { CommandLine } from '../../config/schema/command.ts'
 import { interpolate } from '../../config/text/interpolate.ts'
 import { commandEnvironment } from '../../node/commands/environment.ts'
-import { argvOf } from '../../node/commands/relay/program.ts'
-import { groupsIn } from '../../node/jobs/keeper/process-group.ts'
+import { argvOf } from '../../programs/launch.ts'
+import { Program } from '../../programs/program.ts'
 import { refuse } from '../shared/manifest.ts'
 import type { RunResult } from './owner-check.ts'
 
 const OUTPUT_LENGTH_MAX = 16_384
-/** How long output is awaited from processes that have left the session. */
-const LINGER_MS = 500
 /** The exit code of a shell that does not find a program. */
 const NOT_FOUND = 127
-/** Ends the group when descriptor 3 closes, and so also after `kill -9` of `aries push`. The test does not have the guard as a child. */
-const GUARD = '( (read _ <&3; kill -s KILL 0) >/dev/null 2>&1 & ); exec "$@" 3<&-'
+/** Through this shell, a list reports a missing program as a string does. */
+const SHELL = ['/bin/sh', '-c', 'exec "$@"', 'push.check']
 
 interface CheckProcess {
   readonly command: CommandLine
@@ -43,35 +38,24 @@ export async function runCheck(
   const argv = argvOf(
     typeof command === 'string' ? command : command.map((each) => filled(each, env)),
   )
-  const child = spawn('/bin/sh', ['-c', GUARD, 'push.check', ...argv], {
-    cwd,
-    env,
-    stdio: ['ignore', 'pipe', 'pipe', 'pipe'],
-    detached: true,
-  })
-  await once(child, 'spawn').catch((error: Error) =>
-    refuse(`push.check could not be started in ${cwd}: ${error.message}`),
-  )
   let output = ''
-  for (const stream of [child.stdout!, child.stderr!]) {
-    stream.setEncoding('utf8').on('data', (text: string) => {
-      output = (output + text).slice(-OUTPUT_LENGTH_MAX)
-    })
-  }
-  const closed = once(child, 'close')
-  const kill = (): void => {
-    for (const group of groupsIn(child.pid!)) signalGroup(group, 'SIGKILL')
-  }
+  const start = { argv: [...SHELL, ...argv], cwd, env, sparesDaemons: true }
+  const program = await Program.start(start, async (_, chunks) => {
+    const decoder = new StringDecoder()
+    for await (const chunk of chunks)
+      output = (output + decoder.write(chunk)).slice(-OUTPUT_LENGTH_MAX)
+  }).catch((error: Error) => refuse(`push.check could not be started in ${cwd}: ${error.message}`))
+  const kill = (): void => void program.end()
   const limit = AbortSignal.timeout(timeoutMs)
   const stop = AbortSignal.any([signal, limit])
   if (stop.aborted) kill()
   stop.addEventListener('abort', kill)
-  const [code, killer] = (await once(child, 'exit')) as [number | null, string | null]
+  const { exitCode: code, signal: killer, cause } = await program.exited
   const isLate = limit.aborted
   stop.removeEventListener('abort', kill)
-  kill()
-  await Promise.race([closed, sleep(LINGER_MS, undefined, { ref: false })])
-  for (const stream of child.stdio) stream?.destroy()
+  await program.end()
+  await program.closeOutput()
+  if (cause) output += `${cause}\n`
   if (code === 0) return { output }
   const failure = isLate
     ? `took over ${milliseconds(timeoutMs)} (push.checkTimeoutMs)`

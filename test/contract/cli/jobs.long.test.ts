@@ -112,8 +112,8 @@ t.test('when their parent dies, jobs are lost, or run again up to five times', a
     killParentOf(pids[0]!)
     await until('nothing is left of the run', () => !pids.some(isAlive))
   }
-  t.match(await becomes(id, 'lost'), { runs: 5, exitCode: null, why: /keeper process/ })
-  t.match(await attached.ended, { code: 1, stderr: /keeper process.*ARIES_E_JOB_LOST/s })
+  t.match(await becomes(id, 'lost'), { runs: 5, exitCode: null, why: /relay process/ })
+  t.match(await attached.ended, { code: 1, stderr: /relay process.*ARIES_E_JOB_LOST/s })
 })
 
 t.test('a job that ran again without the input of its first run has failed', async (t) => {

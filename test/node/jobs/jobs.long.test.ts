@@ -5,6 +5,7 @@ import { fileURLToPath } from 'node:url'
 import t from 'tap'
 import { realWorld, type World } from '../../../src/base/world.ts'
 import type { Config } from '../../../src/config/schema.ts'
+import { RelayProcess } from '../../../src/node/commands/relay-process.ts'
 import { Jobs, type JobsDeps } from '../../../src/node/jobs/jobs.ts'
 import { INPUT_WAIT_MS } from '../../../src/node/jobs/own-jobs.ts'
 import { openStore } from '../../../src/store/drivers/open.ts'
@@ -21,6 +22,7 @@ const awake = setInterval(() => {}, 1_000)
 t.teardown(() => clearInterval(awake))
 
 interface Fixture {
+  readonly relay: RelayProcess
   readonly jobs: Jobs
   readonly store: Store
   readonly dir: string
@@ -29,7 +31,7 @@ interface Fixture {
   begin(module: string, args?: readonly string[], restart?: boolean): Promise<string>
 }
 
-/** The jobs of the only node of a cluster, with a real store and a real keeper. */
+/** The jobs of the only node of a cluster, with a real store and a real relay. */
 async function fixture(
   t: import('tap').Test,
   more: Partial<Config['jobs']> = {},
@@ -51,8 +53,10 @@ async function fixture(
     ...more,
   }
   const member = { id: 'n1', load: LOAD }
+  const relay = new RelayProcess({ log, world })
   const deps = {
     store,
+    relay,
     log,
     world,
     membership: { selfId: 'n1', member: () => member, members: () => [member] },
@@ -72,6 +76,7 @@ async function fixture(
   })
   const own: Fixture = {
     jobs,
+    relay,
     store,
     dir,
     incarnation: await store.register('n1', 60_000),
@@ -80,10 +85,11 @@ async function fixture(
       return id
     },
   }
-  jobs.onLeaseExtended(60_000)
+  relay.extendLease(60_000)
   jobs.start()
   t.teardown(async () => {
     await jobs.stop()
+    await relay.close()
     await store.close()
     rmSync(dir, { recursive: true, force: true })
   })
@@ -167,10 +173,10 @@ t.test('ends restartable jobs in time although the control loop hangs', async (t
   const [kept] = await pids(f, once)
   const processes = await pids(f, again)
   // As of a control loop that is stopped: nothing follows.
-  f.jobs.onLeaseExtended(300)
+  f.relay.extendLease(300)
   await until('it is ended', () => !processes.some(isAlive))
   t.ok(isAlive(kept!))
-  f.jobs.onLeaseExtended(60_000)
+  f.relay.extendLease(60_000)
   await until('it runs again', async () => (await f.jobs.info(again)).runs === 2)
   t.notSame(await pids(f, again), processes)
   t.match(await f.jobs.info(once), { state: 'running', runs: 1 })
@@ -188,17 +194,17 @@ t.test('a job that an operator ends does not run again', async (t) => {
   process.kill((await pids(f, drained))[0]!, 'SIGKILL')
   t.match(await is(f, drained, 'ended'), { runs: 1 })
   await draining
-  f.jobs.onLeaseExtended(0)
+  f.relay.extendLease(0)
   t.match(await is(f, fenced, 'ended'), { runs: 1, signal: 'SIGKILL' })
 })
 
 t.test('no job begins under a lease that is over', async (t) => {
   const f = await fixture(t)
   // As when the store has just come back: the renewal is still to come.
-  f.jobs.onLeaseExtended(0)
+  f.relay.extendLease(0)
   const id = await f.begin('stay.ts', [], true)
   t.match(await f.jobs.info(id), { state: 'queued', runs: 0 })
-  f.jobs.onLeaseExtended(60_000)
+  f.relay.extendLease(60_000)
   t.match(await is(f, id, 'running'), { runs: 1 })
 })
 

@@ -8,16 +8,16 @@ import t from 'tap'
 import { createLogger } from '../../../src/base/log.ts'
 import { realWorld } from '../../../src/base/world.ts'
 import { lastLines } from '../../../src/cli/job-output.ts'
-import { nextJobs, type QueuedJob, type QueueOptions } from '../../../src/node/jobs/job-queue.ts'
-import { JobRunner } from '../../../src/node/jobs/job-runner.ts'
 import {
   encodeOutput,
   OutputDecoder,
   type OutputFrame,
   readOutput,
   STREAM,
-} from '../../../src/node/jobs/keeper/output.ts'
-import { OutputLog } from '../../../src/node/jobs/keeper/output-log.ts'
+} from '../../../src/node/commands/relay/job-output.ts'
+import { OutputLog } from '../../../src/node/commands/relay/output-log.ts'
+import { RelayProcess } from '../../../src/node/commands/relay-process.ts'
+import { nextJobs, type QueuedJob, type QueueOptions } from '../../../src/node/jobs/job-queue.ts'
 
 const GB = 2 ** 30
 const WHOLE = { cpu: 4, memoryBytes: 8 * GB }
@@ -80,17 +80,17 @@ const UPPER = fileURLToPath(new URL('./fixtures/upper.ts', import.meta.url))
 t.test('keeps input that arrives while the first job starts', async (t) => {
   const dir = mkdtempSync(join(tmpdir(), 'aries-runner-'))
   const ended = Promise.withResolvers<number | null>()
-  const runner = new JobRunner(
-    { log: createLogger({ role: 'node', id: 'test' }, 'silent'), world: realWorld },
-    { node: 'n1', logLevel: 'silent', outputBytesMax: 1_000 },
-    (_, { exitCode }) => ended.resolve(exitCode),
-  )
+  const log = createLogger({ role: 'node', id: 'test' }, 'silent')
+  const runner = new RelayProcess({ log, world: realWorld })
   t.teardown(async () => {
-    await runner.stop()
+    await runner.close()
     rmSync(dir, { recursive: true, force: true })
   })
-  const about = { id: 'a', file: UPPER, args: [], cwd: dir, env: {}, folder: join(dir, 'a') }
-  void runner.start({ ...about, input: true, restart: false, attached: false })
+  const about = { id: 'a', argv: [process.execPath, UPPER], cwd: dir, env: {}, hasInput: true }
+  const output = { folder: join(dir, 'a'), outputBytesMax: 1_000, attached: false }
+  runner.startJob({ ...about, ...output, needsLease: false, graceMs: 1_000 }, ({ end }) =>
+    ended.resolve(end.exitCode),
+  )
   t.equal(await runner.input('a', Buffer.from('first\n')), true)
   await runner.input('a', undefined)
   t.equal(await ended.promise, 0)

@@ -1,6 +1,5 @@
 /** Passes the output of a copy on to the log of the node and to `aries logs`, and keeps its last lines. */
-import type { ChildProcess } from 'node:child_process'
-import type { Readable } from 'node:stream'
+import { StringDecoder } from 'node:string_decoder'
 import { standardOutput } from '../../../base/log-output.ts'
 import type { Outbox } from '../../../host/authors/printed.ts'
 import type { PrintedLine } from '../../../wire/printed.ts'
@@ -35,27 +34,19 @@ export class CopyOutput {
     return [...this.#last, ...(this.#hasHinted ? [`aries: ${UNWRITABLE_HINT}`] : [])].join('\n')
   }
 
-  /** Resolves when all processes have closed both streams. */
-  async read({ stdout, stderr }: ChildProcess): Promise<void> {
-    await Promise.all([this.#read('stdout', stdout!), this.#read('stderr', stderr!)])
-  }
-
   /** Adds a line of Aries itself. */
   remark(text: string): void {
     const line = { atMs: Date.now(), command: this.#command, text: `aries: ${text}` }
     this.#outbox.add({ ...line, stream: 'stderr' })
   }
 
-  async #read(stream: Stream, from: Readable): Promise<void> {
+  async read(stream: Stream, chunks: AsyncIterable<Buffer>): Promise<void> {
+    const decoder = new StringDecoder()
     let rest = ''
-    try {
-      for await (const text of from.setEncoding('utf8')) {
-        const lines = (rest + text).split('\n')
-        rest = lines.at(-1)!.length < LINE_LENGTH_MAX ? lines.pop()! : ''
-        this.#add(stream, lines)
-      }
-    } catch {
-      // The stream was closed on this side.
+    for await (const chunk of chunks) {
+      const lines = (rest + decoder.write(chunk)).split('\n')
+      rest = lines.at(-1)!.length < LINE_LENGTH_MAX ? lines.pop()! : ''
+      this.#add(stream, lines)
     }
     if (rest !== '') this.#add(stream, [rest])
   }

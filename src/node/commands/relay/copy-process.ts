@@ -1,27 +1,24 @@
-/** One copy of a command, from the choice of its port until no process of its group is left. */
+/** One copy of a command, from the choice of its port until none of its processes is left. */
 
-import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Address } from '../../../base/address.ts'
-import { spawnKilledFirst } from '../../../base/oom-killer.ts'
-import { signalGroup } from '../../../base/signals.ts'
 import type { Outbox } from '../../../host/authors/printed.ts'
+import { argvOf, programProblem } from '../../../programs/launch.ts'
+import { listensBeyondLoopback } from '../../../programs/listeners.ts'
+import { ProcessTree } from '../../../programs/process-tree.ts'
+import { Program } from '../../../programs/program.ts'
 import { CopyOutput } from './copy-output.ts'
 import type { Firewall } from './firewall.ts'
-import { forgetGroup, guardGroup, recordedGroup, recordGroup, untilGone } from './group-watch.ts'
-import { argvOf, programProblem } from './program.ts'
+import { forgetGroup, recordedGroup, recordGroup } from './group-file.ts'
 import { freePort, isRefusing, readiness, whyNotListening } from './readiness.ts'
 import type { CopyEvents, CopyStart } from './relay-ipc.ts'
-import { listensBeyondLoopback } from './wide-ports.ts'
 
 const READY_POLL_MS = { connection: 25, path: 100 }
 /** From this time on, the node says why a copy is not ready. */
 const DELAYED_MS = 5_000
 /** A ready copy that has refused so many connections in a row has ended its server, as under a program that watches files. */
 const REFUSALS = { max: 5, intervalMs: 2_000 }
-/** The last lines may still be in their pipe, which other processes may keep open. */
-const OUTPUT_MS = 100
 /** How the loader leaves `$PORT` in a list or in `env`. */
 const PORT = /\$\{PORT\}/g
 /** How a shell reports that its program was killed. */
@@ -33,11 +30,13 @@ interface CopyProcessDeps {
   readonly firewall: Firewall
   /** Whether another copy has been given the port. */
   readonly isTaken: (port: number) => boolean
+  /** Resolves when the node knows the port of the relay, which fronts need to reach the copy. */
+  readonly listening: Promise<void>
 }
 
 export class CopyProcess {
-  /** 0 before the process is started. */
-  pid = 0
+  /** Undefined until the program has started. */
+  program: Program | undefined
   port = 0
   /** Set while the copy takes connections. */
   address: Address | undefined
@@ -67,44 +66,32 @@ export class CopyProcess {
     this.#over.abort()
   }
 
-  kill(): void {
-    if (this.pid !== 0) signalGroup(this.pid, 'SIGKILL')
-  }
-
   async #run(): Promise<void> {
     const { id, config, groupFile } = this.#start
-    const { signal } = this.#over
+    await this.#deps.listening
     await this.#awaitPredecessor()
-    const child = await this.#spawn()
-    if (!child) return
-    const unguard = guardGroup(this.pid)
-    if (groupFile) recordGroup(groupFile, this.pid)
-    this.#deps.events.started({ id, pid: this.pid, port: this.port })
-    const isRead = this.#output.read(child)
-    const lastOutput = (): Promise<unknown> => Promise.race([isRead, sleep(OUTPUT_MS)])
-    child.once('exit', (code, by) => {
-      this.address = undefined
-      const how = by === null ? `ended with code ${code}` : `was ended by ${by}`
-      const hint = code === 0 ? '; the command must stay in the foreground' : ''
-      const wasKilled = by === 'SIGKILL' || code === KILLED_CODE
-      void lastOutput().then(() => this.#fail(how + hint, wasKilled))
+    const program = await this.#spawn()
+    if (!program) return
+    this.program = program
+    if (groupFile) recordGroup(groupFile, program.pid)
+    this.#deps.events.started({ id, pid: program.pid, port: this.port })
+    void program.exited.then(({ exitCode, signal, cause }) => {
+      const how = signal === null ? `ended with code ${exitCode}` : `was ended by ${signal}`
+      const hint = exitCode === 0 ? 'the command must stay in the foreground' : cause
+      this.#fail(hint ? `${how}; ${hint}` : how, signal === 'SIGKILL' || exitCode === KILLED_CODE)
     })
     // The watch ends with an error when the copy is stopped.
     this.#watch().catch(() => undefined)
-    await once(signal, 'abort')
-    signalGroup(this.pid, config.stopSignal)
-    const late = setTimeout(() => {
-      this.#output.remark(`the copy is killed, because it still runs after stopTimeoutMs`)
-      this.kill()
-    }, config.stopTimeoutMs)
-    await untilGone(this.pid)
-    clearTimeout(late)
-    this.pid = 0
-    unguard()
+    if (!this.#over.signal.aborted) await once(this.#over.signal, 'abort')
+    await program.end({
+      signal: config.stopSignal,
+      timeoutMs: config.stopTimeoutMs,
+      onTimeout: () =>
+        this.#output.remark('the copy is killed, because it still runs after stopTimeoutMs'),
+      port: this.port,
+    })
     if (groupFile) forgetGroup(groupFile)
-    await lastOutput()
-    child.stdout?.destroy()
-    child.stderr?.destroy()
+    await program.closeOutput()
   }
 
   /** After a crash of the node, the group of the last copy may need a moment to end. */
@@ -114,12 +101,16 @@ export class CopyProcess {
     if (group === undefined) return
     const why = `waits for the end of its predecessor, the process group ${group}`
     const late = setTimeout(() => this.#deps.events.delayed({ id, why }), DELAYED_MS)
-    await untilGone(group, this.#over.signal)
+    const tree = new ProcessTree(group)
+    // The guard of 0.9.0 has killed the first group, and has left the others running.
+    await tree.untilGone((left) => {
+      if (left.length > 0 && !left.some(({ pid }) => pid === group)) tree.signalAll('SIGKILL', left)
+    }, this.#over.signal)
     clearTimeout(late)
   }
 
   /** Undefined: the copy was stopped meanwhile. */
-  async #spawn(): Promise<ChildProcess | undefined> {
+  async #spawn(): Promise<Program | undefined> {
     const { command, cwd, env: own = {} } = this.#start.config
     const problem = await programProblem(command, { cwd, env: this.#start.env })
     if (problem !== undefined) throw new Error(problem)
@@ -133,14 +124,10 @@ export class CopyProcess {
     const withPort = (text: string): string => text.replaceAll(PORT, String(this.port))
     const env = { ...this.#start.env, PORT: String(this.port) } as NodeJS.ProcessEnv
     for (const name of Object.keys(own)) env[name] = withPort(env[name]!)
-    const [program, ...args] = argvOf(typeof command === 'string' ? command : command.map(withPort))
+    const argv = argvOf(typeof command === 'string' ? command : command.map(withPort))
     // Hosts have the same score. Without it, they would all be killed before a copy that leaks.
-    const child = spawnKilledFirst(() =>
-      spawn(program, args, { cwd, env, stdio: ['ignore', 'pipe', 'pipe'], detached: true }),
-    )
-    if (child.pid === undefined) throw (await once(child, 'error'))[0]
-    this.pid = child.pid
-    return child
+    const start = { argv, cwd, env, isKilledFirst: true }
+    return Program.start(start, (stream, chunks) => this.#output.read(stream, chunks))
   }
 
   async #watch(): Promise<void> {
@@ -174,7 +161,7 @@ export class CopyProcess {
       const { host, problem } = await readiness(config, this.port, Math.ceil(leftMs))
       if (host ?? problem) this.#judgePort(this.#isWide || (await listensBeyondLoopback(this.port)))
       if (host !== undefined) return host
-      const why = (): string => problem ?? whyNotListening(this.pid, this.port)
+      const why = (): string => problem ?? whyNotListening(this.program!.pid, this.port)
       const nowMs = performance.now()
       if (nowMs - beganMs >= startTimeoutMs)
         this.#fail(`was not ready within ${startTimeoutMs} ms (startTimeoutMs): it ${why()}`)

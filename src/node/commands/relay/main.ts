@@ -1,74 +1,99 @@
 /**
- * Entry point of the relay. It starts the copies of a node's commands, reads their output, and passes the connections of
- * other machines on to them. It runs no user code and has its own session, so only its node ends it.
+ * Entry point of the relay. It runs the copies and jobs of a node, reads their output, and passes the connections of
+ * other machines on to the copies. It runs no user code and has its own session, so only its node ends it.
  */
 import { PARENT } from '../../../base/child-process.ts'
 import { type MemberCredentials, Tokens } from '../../../base/keys.ts'
 import { reportLimitsTo } from '../../../base/limits.ts'
-import { createLogger } from '../../../base/log.ts'
+import type { ListenPlace } from '../../../base/listen.ts'
 import { Port } from '../../../base/port.ts'
 import { Outbox } from '../../../host/authors/printed.ts'
-import { GroupMeter } from '../../jobs/keeper/process-group.ts'
+import { runningProcesses } from '../../../programs/processes.ts'
 import { CopyProcess } from './copy-process.ts'
 import { Firewall } from './firewall.ts'
-import type { CopyEvents, CopyStart, RelaySetup, ServedToRelay } from './relay-ipc.ts'
+import { JobProcess } from './job-process.ts'
+import type { CopyEvents, CopyStart, JobEvents, JobStart, ServedToRelay } from './relay-ipc.ts'
 import { serveRelay } from './relay-server.ts'
 
-/** A measurement reads a file for each process of the machine, and connections wait meanwhile. */
-const USAGE_MS = 2_000
+/** A measurement reads a file for each process of the machine, and connections to copies wait meanwhile. */
+const USAGE_MS = { withCopies: 2_000, jobsOnly: 500 }
 
 const node = new Port<ServedToRelay>(PARENT)
 const copies = new Map<string, CopyProcess>()
+const jobs = new Map<string, JobProcess>()
 const tokens = new Tokens()
 const outbox = new Outbox((lines) => node.tell('printed', { lines }))
-const meter = new GroupMeter()
 const firewall = new Firewall()
+let listening: Promise<void> | undefined
+/** Undefined while the node has no lease. */
+let leaseEnd: NodeJS.Timeout | undefined
 
-const events: CopyEvents = {
-  started: (params) => node.tell('started', params),
-  delayed: (params) => node.tell('delayed', params),
-  ready: (params) => node.tell('copy-ready', params),
-  open: (params) => node.tell('open', params),
-  failed: (params) => node.tell('failed', params),
-  gone: (params) => {
+function forward(name: keyof CopyEvents): (params: { readonly id: string }) => void {
+  return (params) => node.tell('event', { name, params })
+}
+
+const events: CopyEvents & JobEvents = {
+  started: forward('started'),
+  delayed: forward('delayed'),
+  ready: forward('ready'),
+  open: forward('open'),
+  failed: forward('failed'),
+  gone: (params: { readonly id: string }) => {
     copies.delete(params.id)
+    jobs.delete(params.id)
     outbox.flush()
-    node.tell('gone', params)
+    forward('gone')(params)
   },
 }
 
 function tellUsage(): void {
-  const running = [...copies].filter(([, { pid }]) => pid !== 0)
-  const byGroup = meter.measure(new Set(running.map(([, { pid }]) => pid)))
-  const usages = running.flatMap(([id, { pid }]) => {
-    const usage = byGroup.get(pid)
-    return usage ? [[id, usage] as const] : []
-  })
-  if (usages.length > 0) node.tell('usage', { usages: new Map(usages) })
+  const running = [...copies, ...jobs]
+  const processes = running.length === 0 ? [] : runningProcesses()
+  const usages = running.map(([id, { program }]) => [id, program?.measure(processes)] as const)
+  node.tell('usage', { usages: new Map(usages) })
+  setTimeout(tellUsage, USAGE_MS[copies.size > 0 ? 'withCopies' : 'jobsOnly'])
 }
 
-async function start(setup: RelaySetup): Promise<void> {
-  const log = createLogger({ role: 'relay', id: setup.node }, setup.logLevel)
-  tokens.set(setup.tokens)
-  setInterval(tellUsage, USAGE_MS)
-  try {
-    const find = (id: string) => copies.get(id)?.address
-    const hasKey = tokens.tlsKeys.length > 0
-    node.tell('ready', { port: hasKey ? await serveRelay(setup.place, tokens, find) : 0 })
-  } catch (error) {
-    log.error({ err: error }, 'the relay cannot listen, so no command starts on this node')
-    process.exit(1)
-  }
+/** A node that runs only jobs opens no port. After a failure, the next copy tries again. */
+async function listen(place: ListenPlace): Promise<void> {
+  if (tokens.tlsKeys.length === 0) return
+  const port = await serveRelay(place, tokens, (id) => copies.get(id)?.address).catch((error) => {
+    listening = undefined
+    throw error
+  })
+  node.tell('listening', { port })
+}
+
+/** Other nodes may now run the jobs. The node itself may be stopped and not notice. */
+function fence(): void {
+  leaseEnd = undefined
+  for (const job of jobs.values()) job.fence()
 }
 
 const methods = {
-  setup: ({ setup }: { setup: RelaySetup }) => start(setup),
-  start: ({ copy }: { copy: CopyStart }) => {
-    const isTaken = (port: number): boolean =>
-      [...copies.values()].some((each) => each.port === port)
-    copies.set(copy.id, new CopyProcess({ events, outbox, firewall, isTaken }, copy))
+  setup: () => {
+    node.tell('ready', { port: 0 })
+    tellUsage()
   },
-  stop: ({ id }: { id: string }) => copies.get(id)?.stop(),
+  startCopy: ({ copy, place }: { copy: CopyStart; place: ListenPlace }) => {
+    const isTaken = (port: number): boolean => copies.values().some((each) => each.port === port)
+    listening ??= listen(place)
+    copies.set(copy.id, new CopyProcess({ events, outbox, firewall, isTaken, listening }, copy))
+  },
+  startJob: ({ job }: { job: JobStart }) => {
+    jobs.set(job.id, new JobProcess(events, job))
+    if (!leaseEnd) fence()
+  },
+  stop: ({ id }: { id: string }) => void (copies.get(id) ?? jobs.get(id))?.stop(),
+  signal: ({ id, signal }: { id: string; signal: NodeJS.Signals }) => jobs.get(id)?.signal(signal),
+  read: ({ id, at }: { id: string; at: number }) => jobs.get(id)?.log.read(at),
+  input: ({ id, bytes }: { id: string; bytes: Uint8Array | undefined }) =>
+    jobs.get(id)?.input(bytes) ?? false,
+  /** How long the lease of the node lasts from now. */
+  lease: ({ leftMs }: { leftMs: number }) => {
+    clearTimeout(leaseEnd)
+    leaseEnd = setTimeout(fence, leftMs)
+  },
   tokens: (params: { tokens: MemberCredentials }) => void tokens.set(params.tokens),
   shutdown: () => process.exit(0),
 }
@@ -79,8 +104,9 @@ node.serve(methods)
 reportLimitsTo((counted) => node.tell('limit', counted))
 process.on('message', node.receive)
 process.once('disconnect', () => process.exit(0))
+// The guard does not know the sessions that have begun since the last measurement.
 process.once('exit', () => {
-  for (const copy of copies.values()) copy.kill()
+  for (const { program } of [...copies.values(), ...jobs.values()]) program?.signal('SIGKILL')
 })
 // The node decides the order in which processes end.
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.on(signal, () => {})

@@ -4,8 +4,8 @@ import { readdirSync, readFileSync, readlinkSync } from 'node:fs'
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net'
 import { type Address, formatAddress } from '../../../base/address.ts'
 import type { CommandConfig } from '../../../config/schema/command.ts'
-import { runningIn } from '../../jobs/keeper/process-group.ts'
-import { LISTEN } from './wide-ports.ts'
+import { LISTEN } from '../../../programs/listeners.ts'
+import { ProcessTree } from '../../../programs/process-tree.ts'
 
 /** For some programs, `localhost` is the second address. */
 const LOOPBACK = ['127.0.0.1', '::1']
@@ -113,11 +113,13 @@ async function http2Status(
 /** Empty outside Linux. */
 function listeningPortsOf(group: number): number[] {
   const files = new Set(
-    runningIn(group).flatMap((pid) =>
-      orNone(() => readdirSync(`/proc/${pid}/fd`)).flatMap((fd) =>
-        orNone(() => [readlinkSync(`/proc/${pid}/fd/${fd}`)]),
+    new ProcessTree(group)
+      .find()
+      .flatMap(({ pid }) =>
+        orNone(() => readdirSync(`/proc/${pid}/fd`)).flatMap((fd) =>
+          orNone(() => [readlinkSync(`/proc/${pid}/fd/${fd}`)]),
+        ),
       ),
-    ),
   )
   const ports = ['tcp', 'tcp6']
     .flatMap((table) => orNone(() => readFileSync(`/proc/net/${table}`, 'latin1').split('\n')))

@@ -1,17 +1,8 @@
 /** What a node and its relay tell each other. The methods of the relay are in `main.ts`. */
-import type { MemberCredentials } from '../../../base/keys.ts'
 import type { LimitCount } from '../../../base/limits.ts'
-import type { ListenPlace } from '../../../base/listen.ts'
 import type { CommandConfig } from '../../../config/schema/command.ts'
+import type { ProgramStart, ProgramUsage } from '../../../programs/program.ts'
 import type { PrintedLine } from '../../../wire/printed.ts'
-import type { GroupUsage } from '../../jobs/keeper/process-group.ts'
-
-export interface RelaySetup {
-  readonly node: string
-  readonly logLevel: string
-  readonly place: ListenPlace
-  readonly tokens: MemberCredentials
-}
 
 export interface CopyStart {
   /** See `ListedCopy`. */
@@ -45,16 +36,47 @@ export interface CopyEvents {
   ready(params: { readonly id: string; readonly host: string }): void
   /** Whether other machines can reach its port has changed. */
   open(params: { readonly id: string; readonly isOpen: boolean }): void
-  /** The copy has ended or failed by itself. The relay stops what is left of its group. */
+  /** The copy has ended or failed by itself. The relay stops what is left of it. */
   failed(params: { readonly id: string; readonly end: CopyEnd }): void
-  /** No process of its group is left. */
+  /** None of its processes is left. */
   gone(params: { readonly id: string }): void
 }
 
-export interface ServedToRelay extends Omit<CopyEvents, 'ready'> {
-  ready(params: { readonly port: number }): void
-  'copy-ready': CopyEvents['ready']
-  usage(params: { readonly usages: ReadonlyMap<string, GroupUsage> }): void
+export interface JobStart extends ProgramStart {
+  readonly id: string
+  /** The folder for its output, which does not exist yet. */
+  readonly folder: string
+  readonly outputBytesMax: number
+  /** The time between SIGTERM and SIGKILL when it is stopped. */
+  readonly graceMs: number
+  /** Other nodes may run the job, or the next `push.before`, when the lease of the node expires, so it must have ended by then. */
+  readonly needsLease: boolean
+  /** See `JobSpec`. */
+  readonly attached: boolean
+}
+
+export interface JobEnd {
+  readonly exitCode: number | null
+  readonly signal: NodeJS.Signals | null
+  /** What happened to the job besides its own end. */
+  readonly why?: string
+}
+
+export interface JobEvents {
+  started(params: { readonly id: string; readonly pid: number }): void
+  /** `isKnown` is false if the job was killed because its lease or the relay has ended. */
+  gone(params: { readonly id: string; readonly end: JobEnd; readonly isKnown: boolean }): void
+}
+
+export interface ServedToRelay {
+  ready(params: { readonly port: 0 }): void
+  listening(params: { readonly port: number }): void
+  /** One of `CopyEvents` or `JobEvents`. */
+  event(params: {
+    readonly name: keyof CopyEvents
+    readonly params: { readonly id: string; readonly pid?: number }
+  }): void
+  usage(params: { readonly usages: ReadonlyMap<string, ProgramUsage | undefined> }): void
   printed(params: { readonly lines: readonly PrintedLine[] }): void
   limit(counted: LimitCount): void
 }

@@ -1,6 +1,6 @@
 import { type FileHandle, mkdir, open, rm } from 'node:fs/promises'
 import { limitReached } from '../../../base/limits.ts'
-import { encodeOutput, FRAME_BYTES_MAX, type Stream, segmentFile } from './output.ts'
+import { encodeOutput, FRAME_BYTES_MAX, type Stream, segmentFile } from './job-output.ts'
 
 /** A log consists of this many files. A full log drops the oldest one. */
 const SEGMENTS = 8
