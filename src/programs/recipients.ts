@@ -8,7 +8,7 @@ import type { ProcessEntry } from './processes.ts'
 
 const SHELL = /^(?:sh|ash|bash|dash|ksh|zsh)$/
 const WRAPPER =
-  /^(?:npm|npx|pnpm|yarn|corepack|cross-env|dotenv|turbo|timeout|time|flock)(?:$|[-.])/
+  /^(?:npm|npx|pnpm|yarn|corepack|cross-env|dotenv|turbo|timeout|time|flock)(?:-cli|-shell|-[\d.]+)?(?:\.[cm]?js)?$/
 
 interface Recipients {
   /** The topmost processes that are no wrappers. */

@@ -194,6 +194,18 @@ await t.test('requests wait for copies that are killed and start again', async (
   t.match(await shop.settled(2), [{ restarts: 1 }, { restarts: 1 }])
 })
 
+await t.test('a relay that a signal has stopped is replaced, with its copies', async (t) => {
+  const old = (await shop.settled(2)).find(({ node }) => node === 'n1')!
+  const relay = (await shop.status('n1')).processes.find(({ role }) => role === 'relay')!.pid
+  process.kill(relay, 'SIGSTOP')
+  t.teardown(() => void (isAlive(relay) && process.kill(relay, 'SIGKILL')))
+  const isReplaced = async (): Promise<boolean> =>
+    (await shop.copies(['n1'])).some(({ pid, state }) => pid !== old.pid && state === 'ready')
+  await until('another copy is ready', isReplaced, PATIENCE_MS)
+  t.same([relay, old.pid].filter(isAlive), [])
+  t.equal(await get(web, '/'), 'v2')
+})
+
 await t.test('nothing of a copy is left when its node and its relay are killed', async (t) => {
   const { pid, processes } = await shop.status('n1')
   process.kill(processes.find(({ role }) => role === 'relay')!.pid, 'SIGKILL')
