@@ -19,6 +19,9 @@ const SAVED_MS_MAX = 50
 /** A smaller value that was passed to `set` is decoded for the next `get`, which is cheaper than a snapshot. */
 const OWN_BYTES_MIN = 256
 
+/** The objects of authors that have become part of a state. If a second state took one, it would save the changes of the first. */
+const adopted = new WeakSet<object>()
+
 let savedMs = SAVED_MS_MAX
 let savedAtMs = 0
 
@@ -64,12 +67,20 @@ export class StateWatch {
     return isCurrent
   }
 
-  /** A turn has stored the value, with this encoded size. Returns false if it must not stay in memory. */
-  onStored(name: string, value: object, bytes: number): boolean {
-    const isLent = this.#lent.get(name)?.snapshot.value === value
+  /**
+   * A turn has stored the value, with this encoded size. `isGot`: `get` has returned it since its `set`. Returns false
+   * if it must not stay in memory.
+   */
+  onStored(name: string, value: object, bytes: number, isGot: boolean): boolean {
+    const lent = this.#lent.get(name)?.snapshot.value
     this.forget(name)
-    if (isLent) this.lend(name, new ValueSnapshot(value, bytes))
-    else if (bytes < OWN_BYTES_MIN) return false
+    if (lent !== value) {
+      // A first value is often made of a constant. Only the changed copy of a large value is worth keeping.
+      const isCopy = lent !== undefined && bytes >= OWN_BYTES_MIN
+      if (!(isGot || isCopy) || adopted.has(value)) return false
+      adopted.add(value)
+    }
+    if (lent === value || isGot) this.lend(name, new ValueSnapshot(value, bytes))
     else {
       this.#own ??= new Map()
       this.#own.set(name, new ValueSnapshot(value, bytes))

@@ -75,7 +75,7 @@ export class SectionState implements State<Record<string, unknown>> {
   idleReads = 0
   #sections: SectionMap
   readonly #values = new Map<string, unknown>()
-  /** Names of objects that this turn read. */
+  /** Names of objects that this turn has got, and not set since. */
   readonly #read = new Set<string>()
   readonly #changed = new Map<string, Change>()
   /** Internal sections that this turn set (encoded) or removed (undefined). */
@@ -185,9 +185,9 @@ export class SectionState implements State<Record<string, unknown>> {
     if (this.#mode === 'idle') this.idleReads++
     const known = this.#values.get(name)
     if (known !== undefined) {
-      if (typeof known !== 'object' || this.#changed.has(name)) return known
+      if (typeof known !== 'object') return known
       this.#read.add(name)
-      if (this.#watch.mayLend(name)) return known
+      if (this.#changed.has(name) || this.#watch.mayLend(name)) return known
     }
     if (this.#changed.has(name) || isReserved(name)) return undefined
     const bytes = this.#sections.get(name)
@@ -216,6 +216,7 @@ export class SectionState implements State<Record<string, unknown>> {
     }
     if (copy) this.#keepCopy(name, copy)
     else this.#values.set(name, typeof value === 'object' ? copyIfBytes(value) : value)
+    this.#read.delete(name)
     const before = this.#changed.get(name)
     if (before === 'deleted') this.#changed.delete(name)
     if (before !== 'again') this.#changed.set(name, before === 'deleted' ? 'again' : 'set')
@@ -428,7 +429,9 @@ export class SectionState implements State<Record<string, unknown>> {
   #onStored(name: string): void {
     const value = this.#values.get(name)
     if (!isObject(value)) this.#watch.forget(name)
-    else if (!this.#watch.onStored(name, value, this.#sections.bytesOf(name)!))
+    else if (
+      !this.#watch.onStored(name, value, this.#sections.bytesOf(name)!, this.#read.has(name))
+    )
       this.#values.delete(name)
   }
 

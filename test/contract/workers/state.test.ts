@@ -115,6 +115,37 @@ t.test('a value stays part of the state after `set`', async (t) => {
   await turn(({ state }) => t.same(state.get('list'), [1, 2, 3]))
 })
 
+t.test('a value that `get` returns in the turn of its `set` is part of the state', async (t) => {
+  const { turn, move } = turnsOfWorker()
+  let list: number[] = []
+  await turn(({ state }) => {
+    if (!state.has('list')) state.set('list', [])
+    list = state.get('list') as number[]
+  })
+  await turn(() => list.push(1))
+  await move()
+  await turn(({ state }) => t.same(state.get('list'), [1]))
+})
+
+t.test('a worker does not save what another changes in a value that both have set', async (t) => {
+  const listOf = ({ state }: { state: { get(name: string): unknown } }) =>
+    (state.get('settings') as { list: string[] }).list
+  const settings = () => ({ text: 'x'.repeat(1_000), list: [] })
+  const [flat, nested] = [settings(), settings()]
+  for (const begin of [
+    ({ state }) => state.set('settings', { ...nested }),
+    ({ state }) => state.set('settings', flat).get('settings'),
+  ] satisfies Parameters<ReturnType<typeof turnsOfWorker>['turn']>[0][]) {
+    const [ann, bob] = [turnsOfWorker(), turnsOfWorker()]
+    for (const { turn } of [ann, bob]) await turn(begin)
+    await bob.turn(listOf)
+    await ann.turn((self) => listOf(self).push('of Ann'))
+    await bob.turn(listOf)
+    await bob.move()
+    await bob.turn((self) => t.same(listOf(self), []))
+  }
+})
+
 t.test('a change in a large value that is read all the time moves with its worker', async (t) => {
   const { turn, move } = turnsOfWorker()
   const itemsOf = ({ state }: { state: { get(name: string): unknown } }) =>
