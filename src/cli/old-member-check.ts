@@ -8,13 +8,16 @@ import { decodeText } from '../base/text.ts'
 import { findConfig } from '../config/find.ts'
 import { loadConfig } from '../config/load.ts'
 import { isProjectFile } from '../config/project.ts'
+import { storeTlsProblem } from '../config/store.ts'
 import type { NodeStatusInfo } from '../wire/rpc.ts'
 import { localConfigFile } from './admin/cluster-keys.ts'
 
 type LoadOptions = NonNullable<Parameters<typeof loadConfig>[1]>
 
+const REFUSED_NOTE = 'the changed configuration is refused'
+
 /**
- * Throws `ARIES_E_CONFIG` if this version would refuse their configuration. They do not tell which file that is. So the
+ * Throws if they cannot restart: `ARIES_E_CONFIG` if this version would refuse their configuration. They do not tell which file that is. So the
  * file of a member on this machine stands for all, or else the file that this command finds.
  */
 export async function checkOldMembers(members: readonly NodeStatusInfo[]): Promise<void> {
@@ -33,9 +36,19 @@ export async function checkOldMembers(members: readonly NodeStatusInfo[]): Promi
   const lines =
     local.length === 0 && file !== undefined
       ? await newProblemsOf(file)
-      : (await Promise.all(local.map((each) => problemsOf(each.file, each)))).flat()
+      : (await Promise.all(local.map(startProblemsOf))).flat()
   if (lines.length > 0)
     refuse(`${ids} would not start from this configuration after the upgrade`, lines)
+  // The file has a line that only this version knows. A node reads its file before it restarts, and a front does not.
+  const stuck = members.filter(
+    ({ role, notes }) => role === 'node' && notes.some((note) => note.startsWith(REFUSED_NOTE)),
+  )
+  if (stuck.length === 0) return
+  const names = stuck.map(({ id }) => id)
+  throw new AriesError(
+    'ARIES_E_MOVE_REFUSED',
+    `nothing was restarted, because 0.9.0 refuses the changed configuration of ${names.join(', ')}, and restarts no node with it. Stop and start these nodes one at a time, which moves their workers, too: \`aries check && systemctl restart aries-node@${names[0]}\` on its machine. Then name the fronts in \`aries restart\``,
+  )
 }
 
 /** The files and variables of a member's process. Undefined: it is not on this machine, or this user may not see it. */
@@ -61,7 +74,18 @@ async function startOf({ id, role, pid }: NodeStatusInfo) {
   const fromFile = await valuesOfFile(
     env.ARIES_ENVIRONMENT_FILE && resolve(cwd, env.ARIES_ENVIRONMENT_FILE),
   )
-  return { file, env: { ...env, ...fromFile }, ...(map && { mapFile: map }) }
+  return { role, file, env: { ...env, ...fromFile }, ...(map && { mapFile: map }) }
+}
+
+/** 0.9.0 has ignored the variables for TLS, which may be meant for another database. */
+async function startProblemsOf(
+  start: NonNullable<Awaited<ReturnType<typeof startOf>>>,
+): Promise<string[]> {
+  const lines = await problemsOf(start.file, start)
+  if (lines.length > 0 || start.role !== 'node') return lines
+  const { store } = await loadConfig(start.file, start)
+  const why = await storeTlsProblem(store, start.env, { allowsPlain: true })
+  return why === undefined ? [] : [`store: ${why}`]
 }
 
 async function valuesOfFile(file: string | undefined): Promise<Record<string, string>> {

@@ -31,14 +31,15 @@ export function storeProblem(text: string): string | undefined {
   return 'must be `sqlite:<file>` or `postgres://user:password@host/db`'
 }
 
-/** Why the connections to a valid store would not be encrypted as they should. Asks its servers. */
+/** Why the connections to a valid store would not be encrypted as they should. Asks its servers. `allowsPlain`: as a start does. */
 export async function storeTlsProblem(
   store: string,
   environment: Environment,
+  { allowsPlain = false } = {},
 ): Promise<string | undefined> {
   if (!isPostgres(store)) return undefined
   const { plainTextProblem } = await import('../store/drivers/postgres/tls-offer.ts')
-  return plainTextProblem(store, environment).catch((error: Error) => error.message)
+  return plainTextProblem(store, environment, allowsPlain).catch((error: Error) => error.message)
 }
 
 /** What Aries ignores in a valid store. */

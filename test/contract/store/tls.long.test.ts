@@ -54,6 +54,7 @@ t.test('a server without TLS', options, async (t) => {
     t.match(refusal.stderr, NO_TLS)
     t.match(await check({ QUERY: '?sslmode=disable' }), { code: 0 })
     t.match((await check({ PGSSLMODE: 'verify-ca' })).stderr, /needs the file .*with PGSSLMODE/)
+    t.match((await check({ PGSSLMODE: 'require' })).stderr, /no TLS, but .*PGSSLMODE demands it/)
     await cluster.terminate('n1')
     env = { PGSSLMODE: 'require' }
     cluster.startNode('n1')

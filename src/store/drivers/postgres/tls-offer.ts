@@ -40,10 +40,12 @@ export function plainTextWords(server: string): string {
 /** Asks the servers of a valid URL, and does not log in. A server that cannot be reached is no problem here. */
 export async function plainTextProblem(
   url: string,
-  variables?: Variables,
+  variables: Variables,
+  allowsPlain: boolean,
 ): Promise<string | undefined> {
   const { urls, isTlsOptional, connectTimeoutMs } = parsePostgresUrl(url, variables)
-  if (!isTlsOptional) return undefined
+  const isByVariable = !isTlsOptional && parsePostgresUrl(url, {}).isTlsOptional
+  if (!isByVariable && (allowsPlain || !isTlsOptional)) return undefined
   const ask = async (connectionString: string): Promise<string | undefined> => {
     const client = new pg.Client({
       connectionString,
@@ -55,7 +57,9 @@ export async function plainTextProblem(
     const end = (): void => void client.connection.stream.destroy()
     client.on('error', () => undefined).connection.once('sslconnect', end)
     allowPlainText(client, (isRemote) => {
-      if (isRemote) problem = plainTextWords(client.host)
+      if (isByVariable)
+        problem = `the server ${client.host} offers no TLS, but a variable such as PGSSLMODE demands it; set \`ssl = on\` at the server, or add \`sslmode=disable\` to the url if that variable is meant for another database`
+      else if (isRemote) problem = plainTextWords(client.host)
       end()
     })
     await client.connect().catch(() => undefined)
