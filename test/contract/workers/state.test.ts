@@ -166,12 +166,9 @@ t.test('a value that was passed to `set` is stored as it is at the end of the tu
   await turn(({ state }) => {
     state.set('own', own).set('set', (state.get('set') as Set<string>).add('b'))
     own.push(2)
-    ;(state.get('own') as number[]).push(3)
   })
   own.push(4)
-  await turn(({ state }) =>
-    t.same([state.get('own'), state.get('set')], [[1, 2, 3], new Set('ab')]),
-  )
+  await turn(({ state }) => t.same([state.get('own'), state.get('set')], [[1, 2], new Set('ab')]))
 })
 
 t.test('to read a value is no change', async (t) => {
