@@ -1,5 +1,5 @@
 /** What the configuration of a project says about its release. Variables stay as they are: the machines have the values. */
-import { existsSync } from 'node:fs'
+import { existsSync, statSync } from 'node:fs'
 import { dirname, isAbsolute, join, relative, resolve, sep } from 'node:path'
 import { z } from 'zod'
 import { ConfigDocument } from '../../config/document.ts'
@@ -24,6 +24,7 @@ const FILES = /\.(?:ca|cert|basic\.file|errorPages\.[^.]+)$/
 const COMMANDS = /^(?:(?:routes|backends)\.[^.]+\.command|push\.before)(?:\.\d+)?$/
 /** A word of a command that is written as a path, as in `node dist/main.js`. */
 const PATH_WORD = /[^\s'"=;&|<>]*[./][^\s'"=;&|<>]*/g
+const PROGRAM = /\.(?:[cm]?[jt]sx?|jar|war|dll|wasm|phar|py|rb|sh)$/
 const PRIVATE_KEYS = /^keyFile$|^(?:certificate|.*\.tls|.*\.certificates\.\d+)\.key$/
 const SECRETS = /^key(?:\.\d+)?$|^admin\.password$|\.(?:sticky\.secret|externalAccount\.key)$/
 
@@ -74,7 +75,9 @@ export async function readProjectSettings(configFile: string): Promise<ProjectSe
     const name = path.join('.')
     if (PARTS.test(name) || FILES.test(name)) parts.push(absolute(text))
     if (COMMANDS.test(name))
-      parts.push(...(text.match(PATH_WORD) ?? []).map((word) => resolve(folder, word)))
+      parts.push(
+        ...(text.match(PATH_WORD) ?? []).map((word) => resolve(folder, word)).filter(isCode),
+      )
     // What is left without the variables. A default counts.
     const literal = interpolate(text, {}).text.trim()
     const [, inUser, inQuery] = URL_PASSWORD.exec(literal) ?? []
@@ -164,4 +167,9 @@ function* textsIn(value: unknown, path: KeyPath = []): Generator<[KeyPath, strin
 /** Whether a path of the release belongs to the project itself, and not to an installed package. */
 export function isOwn(path: string): boolean {
   return !path.includes('node_modules/')
+}
+
+/** Whether it is a program or a folder. Other arguments of a command, such as a database or credentials, need not travel. */
+function isCode(path: string): boolean {
+  return PROGRAM.test(path) || (existsSync(path) && (statSync(path).mode & 0o111) !== 0)
 }

@@ -68,16 +68,21 @@ t.test('packages travel, and so does what the configuration names', async (t) =>
   - { path: /b/*, files: ../.next/static, auth: { basic: { file: ./users } } }
   - { path: /c/*, task: ../built/tasks/a.js }
   - { path: /d/*, files: ../public }
-  - { path: /*, command: npm run serve -- dist/main.js }`),
+  - { path: /*, command: npm run serve -- dist/main.js --login=gcp.json }`),
     '.gitignore':
-      'node_modules\nsite/*\n.next\nusers\nbuilt\ndist\nrun\npublic/*\n!index.html\n!.gitkeep',
+      'node_modules\nsite/*\n.next\nusers\nbuilt\ndist\nrun\ngcp.json\npublic/*\n!index.html\n!.gitkeep',
     '.venv/.gitignore': '*',
     ...empty('node_modules/a/index.js', '.venv/pyvenv.cfg', '.venv/lib/a.py', 'config/users'),
     ...empty('site/.gitkeep', 'site/a.css', '.next/static/a.js', '.next/BUILD_ID', 'run/a'),
     ...empty('built/tasks/a.js', 'built/lib.js', 'dist/main.js', 'dist/views/a.pug'),
-    ...empty('public/index.html', 'public/dump.sql'),
+    ...empty('public/index.html', 'public/dump.sql', 'gcp.json'),
   })
-  t.same((await dryRun(folder)).unlisted, ['/.next/BUILD_ID', '/public/dump.sql', '/run/a'])
+  t.same((await dryRun(folder)).unlisted, [
+    '/.next/BUILD_ID',
+    '/gcp.json',
+    '/public/dump.sql',
+    '/run/a',
+  ])
 })
 
 t.test('the build of a Cloudflare project travels', async (t) => {
