@@ -331,6 +331,10 @@ export interface NodeReport {
   /** How processes have crashed since the trial began. For the old code, also shortly before. */
   readonly crashes: Readonly<Record<Side, readonly string[]>>
   readonly memory: Readonly<Record<'host' | 'pool', Readonly<Record<Side, MemoryUse>>>>
+  /** Of the largest copy of each command whose old code has run on the node. */
+  readonly copyMemory?: readonly (Readonly<Record<Side, MemoryUse>> & {
+    readonly command: string
+  })[]
   readonly staying: StayingWorkers
 }
 

@@ -207,6 +207,7 @@ export class Course {
       ...facts,
       isFirstShare: !isAtLeast(stage, 'workers'),
       isChanging: !mayGoOn && !this.#onlyWaits,
+      isLastStage: stage === stagesOf(this.#info, facts).at(-1)![0],
       mayProbe: stage !== 'starting' && this.#stageMs <= dueMs + extraMs,
     }
     return this.#verdict.round(reports, circumstances, nowMs)

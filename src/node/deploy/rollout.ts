@@ -102,6 +102,10 @@ export class Rollout {
     })
   }
 
+  get copies(): Pick<Copies, 'infos'> {
+    return this.#deps.copies
+  }
+
   /** The ledger of pushes has accepted the code, which migrates states. */
   get isFinal(): boolean {
     return this.oneWay.length > 0 && this.#deps.migrations()?.isFinal === true

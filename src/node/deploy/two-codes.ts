@@ -82,9 +82,12 @@ export class TwoCodes {
     this.#deps = deps
     this.#init = init
     this.rollout = init.rollout
-    const { commands, generation } = init.rollout
+    const { commands, copies, generation } = init.rollout
     if (isTrial(init.plan))
-      this.observer = new Observer({ ...deps, commands, clock: deps.world.clock }, generation)
+      this.observer = new Observer(
+        { ...deps, commands, copies, clock: deps.world.clock },
+        generation,
+      )
   }
 
   /** Whether the new processes run. */

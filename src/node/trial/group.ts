@@ -10,6 +10,7 @@ import {
   type TurnTotals,
 } from '../../wire/trial.ts'
 import { unservedOf } from './measures.ts'
+import { Outage } from './outage.ts'
 import { WORKERS_MAX } from './probe.ts'
 import { Suspicion } from './suspicion.ts'
 
@@ -24,6 +25,7 @@ export class Group implements Comparison {
   readonly #oldParts = { early: noTurns(), late: noTurns() }
   readonly #metWorkers = new Set<string>()
   readonly suspicions: readonly Suspicion[]
+  readonly outage = new Outage()
   /** The turns of the old code after an undo, and their first error. */
   readonly after: TurnTotals & { error?: string | undefined } = noTurns()
 

@@ -3,6 +3,7 @@
 import type { Clock } from '../../base/world.ts'
 import type { EventKind, MemoryUse, NodeReport, Side, Tally } from '../../wire/trial.ts'
 import type { CommandRollout } from '../commands/command-rollout.ts'
+import type { Copies } from '../commands/copies.ts'
 import type { HostProcess } from '../processes/host-process.ts'
 import type { Hosts } from '../processes/hosts.ts'
 import type { PoolProcess } from '../processes/pool-process.ts'
@@ -25,6 +26,7 @@ interface ObserverDeps {
   readonly hosts: Hosts
   readonly pools: Pools
   readonly commands: Pick<CommandRollout, 'crashes'>
+  readonly copies: Pick<Copies, 'infos'>
   readonly clock: Clock
 }
 
@@ -39,6 +41,8 @@ export class Observer {
   readonly #counted = new WeakSet<Process>()
   /** The memory that a new pool had before its first task. */
   readonly #emptyBytes = new WeakMap<PoolProcess, number>()
+  /** By command. With `stop-first`, the old copies have ended when the new copies run. */
+  readonly #oldCopyBytes = new Map<string, number>()
   #oldResidentBytes = 0
   #collectMs = 0
 
@@ -82,14 +86,14 @@ export class Observer {
     this.#collectIfGrown()
   }
 
-  take(): Pick<NodeReport, 'tallies' | 'crashes' | 'memory'> {
+  take(): Pick<NodeReport, 'tallies' | 'crashes' | 'memory' | 'copyMemory'> {
     const tallies = this.#tallies
     this.#tallies = { old: [], new: [] }
     const host = { old: this.#hostMemory('old'), new: this.#hostMemory('new') }
     const pool = { old: this.#poolMemory('old'), new: this.#poolMemory('new') }
     const { old, new: fresh } = this.#deps.commands.crashes
     const crashes = { old: [...this.#crashes.old, ...old], new: [...this.#crashes.new, ...fresh] }
-    return { tallies, crashes, memory: { host, pool } }
+    return { tallies, crashes, memory: { host, pool }, copyMemory: this.#copyMemory() }
   }
 
   #checkCrash(process: Process): void {
@@ -124,6 +128,21 @@ export class Observer {
     if (!pool || side === 'old') return { bytes, workers: 1 }
     if (pool.stats.completed + pool.stats.failed === 0) this.#emptyBytes.set(pool, bytes)
     return { bytes: bytes - (this.#emptyBytes.get(pool) ?? bytes), workers: 1 }
+  }
+
+  #copyMemory(): NonNullable<NodeReport['copyMemory']> {
+    const largest = { old: this.#oldCopyBytes, new: new Map<string, number>() }
+    for (const copy of this.#deps.copies.infos) {
+      const { command, state, memoryBytes } = copy
+      const side = this.sideOf(copy)
+      if (!side || !memoryBytes || state !== 'ready') continue
+      largest[side].set(command, Math.max(memoryBytes, largest[side].get(command) ?? 0))
+    }
+    return Array.from(largest.old, ([command, bytes]) => ({
+      command,
+      old: { bytes, workers: 1 },
+      new: { bytes: largest.new.get(command) ?? 0, workers: 1 },
+    }))
   }
 
   #collectIfGrown(): void {

@@ -6,7 +6,12 @@ import { failuresOf } from './measures.ts'
 /** Most probes end sooner, and need no further workers on the old code. */
 const COMPARED_AFTER_MS = 2_000
 
-export function placementsOf(groups: readonly Group[], nowMs: number): Placements {
+/** `failing`: the groups whose `Outage` waits for answers of the old code. */
+export function placementsOf(
+  groups: readonly Group[],
+  failing: readonly Group[],
+  nowMs: number,
+): Placements {
   const on = (side: Side): string[] =>
     crossoversOf(groups).flatMap((each) =>
       each.suspects.filter((worker) => each.sideOf(worker) === side),
@@ -16,10 +21,14 @@ export function placementsOf(groups: readonly Group[], nowMs: number): Placement
       ({ probe }) => probe && !probe.isOfNewWork && nowMs - probe.beganMs >= COMPARED_AFTER_MS,
     ),
   )
+  const failingWorkers = failing.flatMap(({ outage }) => [...outage.workers])
+  compared.push(
+    ...failing.filter((group) => group.outage.workers.size === 0 && !compared.includes(group)),
+  )
   const namesOf = (areCommands: boolean): string[] =>
     compared.flatMap(({ kind, name }) => ((kind === 'command') === areCommands ? name : []))
   return {
-    onOld: on('old'),
+    onOld: [...on('old'), ...failingWorkers.filter((worker) => !isSuspect(groups, worker))],
     onNew: on('new'),
     compared: namesOf(false),
     comparedCommands: namesOf(true),

@@ -11,6 +11,7 @@ import {
   addTurns,
   type CommandFacts,
   type Comparison,
+  type EventKind,
   type Finding,
   type MemoryUse,
   type NodeReport,
@@ -34,10 +35,11 @@ const GROWTHS_MIN = 3
 const GROWTH_INTERVAL_MS = 2_000
 /** A new copy may be slow at first, as when it compiles its pages. */
 const SILENT_MS = 10_000
+const REQUEST_KINDS: readonly EventKind[] = ['request', 'task', 'command']
 const MEBIBYTE = 2 ** 20
 export const MEMORY_MARGIN_BYTES = 64 * MEBIBYTE
 
-/** The memory of the hosts or of the pools of one node. */
+/** The memory of the hosts, of the pools, or of the copies of a command on one node. */
 class MemoryCurve {
   #old: MemoryUse = { bytes: 0, workers: 1 }
   #last = { bytes: Number.POSITIVE_INFINITY, atMs: Number.NEGATIVE_INFINITY }
@@ -68,6 +70,8 @@ export interface Circumstances {
   /** Workers or tasks are changing their code for the next stage. */
   readonly isChanging: boolean
   readonly mayProbe: boolean
+  /** No later stage gives the new code more requests. */
+  readonly isLastStage?: boolean
   /** Classes whose workers cannot return to the old code. */
   readonly oneWay: readonly string[]
   readonly applications?: readonly string[]
@@ -84,6 +88,8 @@ export class Verdict {
   /** Turns per millisecond: the recent mean, and the sums of the time before all workers had the new code. */
   readonly #traffic = { recent: 0, usualTurns: 0, usualMs: 0 }
   readonly #silentSinceMs = new Map<Group, number>()
+  /** The groups that hold the last stage, because the new code has failed all their requests so far. */
+  readonly #outages = new Map<Group, { readonly isAlone: boolean }>()
   #lastMs: number | undefined
   #warmMs = 0
   #hasServed = false
@@ -124,6 +130,7 @@ export class Verdict {
       this.#noteSilence(group, nowMs)
       if (nowMs - (this.#silentSinceMs.get(group) ?? nowMs) >= SILENT_MS) return silenceOf(group)
     }
+    this.#outages.clear()
     for (const group of groups) {
       const isStateless = group.kind === 'task' || group.kind === 'command'
       const isOneWay = !isStateless && oneWay.includes(group.name)
@@ -141,6 +148,11 @@ export class Verdict {
       const how = { isStateless, isOneWay, isApplication, isAlone, mayBeNew, mayProbe, taken }
       const convicting = group.suspicions.find((suspicion) => suspicion.round(nowMs, how))
       if (convicting) return findingOf(group, convicting)
+      if (isOneWay || !REQUEST_KINDS.includes(group.kind)) continue
+      const hasNoRival = isAlone || isApplication || isAdded(group)
+      const outage = group.outage.judge(failuresOf(group.old), hasNoRival, nowMs)
+      if (outage === 'worse') return findingOf(group, group.suspicions[0]!)
+      if (outage && circumstances.isLastStage) this.#outages.set(group, { isAlone: hasNoRival })
     }
     const leak = this.#leak(reports, nowMs)
     // The turns that a crash ends are not counted, so code that crashes only seems to fail less.
@@ -150,13 +162,19 @@ export class Verdict {
   /** What is being probed. */
   get doubt(): string | undefined {
     const probed = this.#all.find(
-      (group) => this.#silentSinceMs.has(group) || group.suspicions.some(({ probe }) => probe),
+      (group) =>
+        this.#silentSinceMs.has(group) ||
+        this.#outages.has(group) ||
+        group.suspicions.some(({ probe }) => probe),
     )
     return probed && textOf(probed)
   }
 
   placements(nowMs: number): Placements {
-    return placementsOf(this.#all, nowMs)
+    const failing = [...this.#outages].flatMap(([group, { isAlone }]) =>
+      !isAlone && group.outage.lacksOldAnswers ? group : [],
+    )
+    return placementsOf(this.#all, failing, nowMs)
   }
 
   get missingWorkers(): string[] {
@@ -194,6 +212,7 @@ export class Verdict {
       if (suspicion.measure === 'failures' || nowMs >= this.#warmMs)
         suspicion.add(tally, node, side, nowMs)
     }
+    group?.outage.add(tally, side, nowMs)
     this.#hasServed ||= side === 'new'
     group?.count(tally, side, !this.#hasServed)
   }
@@ -248,11 +267,18 @@ export class Verdict {
   }
 
   #leak(reports: readonly NodeReport[], nowMs: number): Finding | undefined {
-    for (const { node, memory } of reports) {
-      for (const role of ['host', 'pool'] as const) {
-        const name = `the new ${role} process on ${node}`
-        if (!this.#memory.has(name)) this.#memory.set(name, new MemoryCurve())
-        const figures = this.#memory.get(name)!.add(memory[role], nowMs)
+    for (const { node, memory, copyMemory = [] } of reports) {
+      const uses = [
+        ...(['host', 'pool'] as const).map(
+          (role) => [`the new ${role} process`, memory[role]] as const,
+        ),
+        ...copyMemory.map((use) => [`a new copy of the command ${use.command}`, use] as const),
+      ]
+      for (const [what, use] of uses) {
+        const name = `${what} on ${node}`
+        const figures = this.#memory
+          .getOrInsertComputed(name, () => new MemoryCurve())
+          .add(use, nowMs)
         if (figures) return { reason: `the memory of ${name} keeps growing, ${figures}` }
       }
     }

@@ -1,0 +1,123 @@
+/** Trials of the default length on sites with a request in five seconds, and of copies that leak. */
+import t from 'tap'
+import { seededRandom } from '../../src/base/world.ts'
+import { Course } from '../../src/node/deploy/course.ts'
+import {
+  EMPTY_REPORT,
+  isAtLeast,
+  type NodeReport,
+  noTurns,
+  type Side,
+  type Tally,
+  type TrialInfo,
+  type TrialOrder,
+} from '../../src/wire/trial.ts'
+
+const NAME = 'web'
+const WORKER = 'web/a'
+const MEBIBYTE = 2 ** 20
+const SEEDS = Array.from({ length: 50 }, (_, i) => i + 1)
+const PROGRAMS = ['command', 'stop-first command', 'task', 'worker'] as const
+
+interface Story {
+  readonly program: (typeof PROGRAMS)[number]
+  readonly fails?: (at: { side: Side; nowMs: number; chance: number }) => boolean
+  readonly memoryMiB?: (nowMs: number) => number
+}
+
+/** The part of the requests that the new code gets. */
+function shareOf({ program }: Story, order: TrialOrder): number {
+  const { stage } = order.info
+  if (program === 'worker')
+    return Number(
+      stage !== 'starting' && (!order.onOld.includes(WORKER) || order.onNew.includes(WORKER)),
+    )
+  if (!isAtLeast(stage, 'task-share')) return 0
+  if (program === 'stop-first command') return 1
+  if (stage === 'task-share') return 0.05
+  return [...order.compared, ...(order.comparedCommands ?? [])].includes(NAME) ? 0.5 : 1
+}
+
+function run(seed: number, story: Story): TrialInfo & { readonly endMs: number } {
+  const { program, fails, memoryMiB } = story
+  const random = seededRandom(seed)
+  const kind = program === 'worker' ? 'request' : program === 'task' ? 'task' : 'command'
+  const command = { name: NAME, copies: 1, isAdded: false, stopsFirst: program !== 'command' }
+  const release = {
+    classes: kind === 'request' ? [NAME] : [],
+    tasks: kind === 'task' ? [NAME] : [],
+    commands: kind === 'command' ? [command] : [],
+    oneWay: [],
+    migrated: [],
+    added: [],
+    applications: [],
+  }
+  const course = new Course({
+    id: 'a',
+    leader: 'n1',
+    term: 1,
+    nodes: ['n1'],
+    lostNodes: [],
+    generation: 2,
+    durationMs: 30_000,
+    stage: 'starting',
+    isOver: false,
+    leftMs: 0,
+    comparisons: [],
+    unseen: [],
+    migrated: [],
+    staying: EMPTY_REPORT.staying,
+  })
+  let order = course.round([], [], 0)
+  let nowMs = 0
+  for (; !order.info.isOver; nowMs += 500) {
+    const tallies: Record<Side, Tally[]> = { old: [], new: [] }
+    // Nodes report the last minutes of a command with `stop-first` at once.
+    const past = nowMs === 0 && program === 'stop-first command' ? 60 : 0
+    for (let i = past + Number((nowMs / 500 + seed) % 10 === 0); i > 0; i--) {
+      const side = random.next() < shareOf(story, order) ? 'new' : 'old'
+      const serverErrors = Number(fails?.({ side, nowMs, chance: random.next() }) ?? false)
+      const worker = kind === 'request' && { worker: WORKER }
+      tallies[side].push({ ...noTurns(), name: NAME, kind, turns: 1, serverErrors, ...worker })
+    }
+    const use = (mebibytes = 70) => ({ bytes: mebibytes * MEBIBYTE, workers: 1 })
+    const copyMemory = [{ command: NAME, old: use(), new: use(memoryMiB?.(nowMs)) }]
+    const { info } = order
+    const own = { node: 'n1', follows: info, reached: info.stage, release, tallies, copyMemory }
+    const report: NodeReport = { ...EMPTY_REPORT, ...own }
+    order = course.round([report], [], nowMs)
+  }
+  return { ...order.info, endMs: nowMs }
+}
+
+const undoneOf = (story: Story): number => SEEDS.filter((seed) => run(seed, story).finding).length
+
+for (const program of PROGRAMS) {
+  t.test(`a ${program} that fails every request is undone`, async (t) => {
+    t.equal(undoneOf({ program, fails: ({ side }) => side === 'new' }), SEEDS.length)
+  })
+
+  t.test(`a ${program} that has always failed some requests is accepted`, async (t) => {
+    t.equal(undoneOf({ program, fails: ({ chance }) => chance < 0.2 }), 0)
+    t.equal(undoneOf({ program, fails: () => true }), 0)
+  })
+
+  t.test(`a ${program} that answers is accepted in time`, async (t) => {
+    t.ok(run(1, { program }).endMs < 40_000)
+  })
+
+  if (program === 'stop-first command') continue
+  t.test(`a ${program} is accepted if a dependency fails as the new code begins`, async (t) => {
+    for (const forMs of [10_000, 20_000, 200_000]) {
+      const fromMs = program === 'worker' ? 3_000 : 18_000
+      const fails = ({ nowMs }: { nowMs: number }) => nowMs > fromMs && nowMs < fromMs + forMs
+      t.equal(undoneOf({ program, fails }), 0)
+    }
+  })
+}
+
+t.test('a copy that keeps growing is undone, and one that grows at its start is not', async (t) => {
+  const { finding } = run(1, { program: 'command', memoryMiB: (nowMs) => 70 + nowMs / 100 })
+  t.match(finding?.reason, 'the memory of a new copy of the command web on n1 keeps growing')
+  t.notOk(run(1, { program: 'command', memoryMiB: (nowMs) => (nowMs < 3_000 ? 70 : 400) }).finding)
+})
