@@ -206,6 +206,12 @@ export class Attempt implements UpstreamUser, PoolWaiter {
     return connectTimeoutOf(times.connectTimeoutMs, isLast, untilMs - this.#engine.deadlines.nowMs)
   }
 
+  /** A body may become too large to be kept. */
+  get survivesClose(): boolean {
+    const { method, hasBody } = this.#head
+    return !hasBody && isRepeatable(method, this.picker.repeatable) && this.#exchange.mayRetry
+  }
+
   get queueTimeoutMs(): number | undefined {
     return this.picker.queueTimeoutMs
   }

@@ -14,6 +14,11 @@ export const INTERIMS_PER_SECOND_MAX = 500
 export const DISCARD_BYTES_MAX = 65_536
 /** Idle time of a pooled connection whose target sends no `Keep-Alive: timeout`. Below Node's 5 s. */
 export const POOL_IDLE_MS = 4_000
+/**
+ * A request that cannot be repeated avoids such a connection after this idle time. Servers close them after as little as
+ * a second, and some only when the next request wakes them, so no close that the front has seen tells when it is safe.
+ */
+export const SURELY_OPEN_MS = 500
 /** Longest idle time of a pooled connection, whatever its target allows. */
 export const POOL_IDLE_MS_MAX = 60_000
 /** A server that closes a connection within this time after its first response probably does so with each. */

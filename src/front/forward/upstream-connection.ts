@@ -5,7 +5,7 @@ import { limitReached } from '../../base/limits.ts'
 import type { Connection } from '../../net/connection.ts'
 import { keepAlive } from '../../net/keep-alive.ts'
 import { Outbox, type StreamHandler, setHandler, writeChunk } from '../../net/sockets.ts'
-import { type Deadlines, NEVER, type Timed } from '../../net/time.ts'
+import { cachedNowMs, type Deadlines, NEVER, type Timed } from '../../net/time.ts'
 import { LOGIN_IDLE_MS } from '../../route/connection-login.ts'
 import { BodyReader } from '../../wire/http1/body-reader.ts'
 import { HeadFinder } from '../../wire/http1/request-head.ts'
@@ -16,7 +16,13 @@ import { type ParsedResponse, readResponse } from '../plan/response-head.ts'
 import type { Target } from '../plan/target.ts'
 import { isTlsFault } from '../upstreams/upstream-tls.ts'
 import { type LinkLoss, nameOf } from './failures.ts'
-import { CLOSES_WITHIN_MS, DISCARD_BYTES_MAX, POOL_IDLE_MS, POOL_IDLE_MS_MAX } from './limits.ts'
+import {
+  CLOSES_WITHIN_MS,
+  DISCARD_BYTES_MAX,
+  POOL_IDLE_MS,
+  POOL_IDLE_MS_MAX,
+  SURELY_OPEN_MS,
+} from './limits.ts'
 
 /** The user of a link during one attempt. */
 export interface UpstreamUser {
@@ -131,6 +137,9 @@ export class UpstreamConnection implements StreamHandler, Timed, UpstreamLink {
   /** A server that was asked to upgrade may not read another request, even if it refused. */
   #requestedUpgrade = false
   #idleMs = POOL_IDLE_MS
+  /** Whether the target has said how long it keeps the connection. */
+  #isIdleTimeKnown = false
+  #idleSinceMs = this.startedMs
   /** When its first response ended; -1 before that, and after the second. */
   #firstEndedMs = -1
 
@@ -170,6 +179,13 @@ export class UpstreamConnection implements StreamHandler, Timed, UpstreamLink {
 
   get isUsable(): boolean {
     return this.#state === IDLE && this.stream.writable && this.stream.readable
+  }
+
+  /** Whether the target may be closing it as idle. Members keep their connections, and a login would end with its own. */
+  get mayExpire(): boolean {
+    if (this.#isIdleTimeKnown || this.target.process !== undefined || this.#pool.isOfLogin)
+      return false
+    return cachedNowMs() - this.#idleSinceMs > SURELY_OPEN_MS
   }
 
   get hasAnsweredOnce(): boolean {
@@ -372,6 +388,7 @@ export class UpstreamConnection implements StreamHandler, Timed, UpstreamLink {
     // The login for a WebSocket continues on the connection of its challenge.
     const mayRead = !this.#requestedUpgrade || (isOfLogin && response.status === 401)
     this.#reusable = response.keepAlive && mayRead && !hasUnexpectedBody
+    this.#isIdleTimeKnown = response.keepAliveMs >= 0
     if (response.keepAliveMs < 0) this.#idleMs = isOfLogin ? LOGIN_IDLE_MS : POOL_IDLE_MS
     else this.#idleMs = Math.min(response.keepAliveMs - 1_000, POOL_IDLE_MS_MAX)
     if (response.chunked && follows !== 'none') this.#body.chunked()
@@ -400,6 +417,7 @@ export class UpstreamConnection implements StreamHandler, Timed, UpstreamLink {
     const isRetired = (this.stream as Partial<MuxStream>).isRetired === true
     const isKept = this.#reusable && this.sentAll && !hasExcess && this.#idleMs > 0 && !isRetired
     if (isKept && !this.stream.destroyed) {
+      this.#idleSinceMs = cachedNowMs()
       this.#state = IDLE
       this.#firstEndedMs = this.reused ? -1 : this.#deadlines.nowMs
       this.reused = true

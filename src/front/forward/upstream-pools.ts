@@ -191,10 +191,14 @@ class Http1Pool implements UpstreamPool, TargetPool {
   acquire(target: Target, waiter: PoolWaiter, isNew: boolean): void {
     while (!isNew && this.#idle.length > 0) {
       const connection = this.#idle.pop()!
-      if (connection.isUsable) {
+      if (!connection.isUsable) continue
+      if (waiter.survivesClose === true || !connection.mayExpire) {
         waiter.connected(connection)
         return
       }
+      // The others have been idle for longer. This one makes room, because a server may serve only so many at a time.
+      connection.stream.destroy()
+      break
     }
     const connectTimeoutMs = this.#queue.add(waiter, target)
     let isNow = true

@@ -110,3 +110,27 @@ t.test(
     t.notOk(origin.connections[1]!.ended)
   },
 )
+
+for (const forwarder of FORWARDERS) {
+  t.test(`${forwarder}: no POST meets a connection that has expired without notice`, async (t) => {
+    const answeredMs = new Map<number, number>()
+    const origin = await rawOrigin(t, ({ text, socket }, index) => {
+      if (!text.endsWith('ab')) return
+      // As gunicorn does, it closes an expired connection only when it wakes.
+      if (performance.now() - (answeredMs.get(index) ?? Infinity) >= 1_000) socket.destroy()
+      else socket.write(`HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\n${index}`)
+      answeredMs.set(index, performance.now())
+    })
+    const upstreams = [{ url: origin.url, connectionsMax: 1 }]
+    const front = await frontOf([{ path: '/*', upstreams, forwarder }])
+    const send = async () => (await front.ask('/', { body: 'ab' })).text
+    t.equal(await send(), '0')
+    await until('it has expired', () => performance.now() - answeredMs.get(0)! >= 1_000)
+    t.equal(await send(), '1')
+    t.equal(origin.requests(), 2, 'none was sent twice')
+    await until(
+      'a recent connection is reused',
+      async () => new Set([await send(), await send()]).size === 1,
+    )
+  })
+}
