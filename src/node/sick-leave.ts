@@ -137,6 +137,7 @@ export class SickLeave implements Patient {
       doubt: this.#init.memoryDoubt?.(),
       movable: this.#movable(),
       workers: this.#deps.open.count,
+      partners: () => hosts.workers.partners(),
       work: {
         cores: cores * speed,
         bytes: own?.classes.reduce((sum, each) => sum + each.workers * each.stateBytes, 0) ?? 0,

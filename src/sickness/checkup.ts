@@ -6,6 +6,7 @@ import type { Sickness } from '../gossip/types.ts'
 import { type Finding, wordsFor, worstOf } from './compare.ts'
 import { CutOffs } from './cut-offs.ts'
 import { WINDOW_MS } from './figures.ts'
+import { followsGroups, type Partners } from './gathered.ts'
 import { Handover } from './handover.ts'
 import { FRESH_MS, isProbeable, Others, type Self } from './others.ts'
 import { OwnDoubt } from './own-doubt.ts'
@@ -48,6 +49,8 @@ export interface Condition {
   readonly movable: number
   /** All workers here. */
   readonly workers?: number
+  /** Of a node. It is called only if there is clear evidence. */
+  readonly partners?: () => Partners
   readonly work: Room
   /** The cores that all its processes use, if that is more than its work does. */
   readonly usedCores?: number
@@ -163,8 +166,14 @@ export class Checkup {
     if (condition.isExcused || this.sickness === 'out') this.#own.endStreaks()
     this.#nodes.endRound(nowMs, (node) => this.#others.get(node)?.sickness === 'out')
     this.#probes.endRound(nowMs)
+    const weighed = (finding: Finding): Finding =>
+      finding.examples && given.partners && followsGroups(finding.examples, given.partners())
+        ? { ...finding, level: 'worse' }
+        : finding
     const own = this.#own.findings(this.#others.yardsticks(condition.release))
-    const ofFronts = this.#self.role === 'node' ? this.#others.takeFindingsOfFronts() : []
+    for (const [name, finding] of own) own.set(name, weighed(finding))
+    const ofFronts =
+      this.#self.role === 'node' ? this.#others.takeFindingsOfFronts().map(weighed) : []
     const evidence =
       this.#evidenceOfStarvation(nowMs) ??
       (this.#self.role === 'node'

@@ -9,6 +9,7 @@ import {
   type Window,
   withLeftOut,
 } from './figures.ts'
+import { type Examples, examplesOf } from './gathered.ts'
 import type { Tally } from './streak.ts'
 
 /** Work is late if it takes this many times as long as nine in ten do at the peers. */
@@ -44,6 +45,8 @@ export interface Finding {
   readonly words: string
   /** Most workers of these classes are clearly slower than at the peers, whatever the level. */
   readonly slowness?: Doubt
+  /** Of a clear finding about workers. Only their node knows which of them belong together. */
+  readonly examples?: Examples
 }
 
 /** Why a node should get no further workers. */
@@ -120,8 +123,10 @@ export function compare(
   )
   const recent = timesMs.slice(-DESCRIBED_ROUNDS).flat()
   const described = recent.some((ms) => ms > lateMs) ? recent : timesMs.flat()
+  const isClear = chance <= CHANCE_MAX
   return {
-    level: chance <= CHANCE_MAX ? 'clear' : 'worse',
+    level: isClear ? 'clear' : 'worse',
+    ...(isClear && own.isOfWorkers && { examples: examplesOf(own.figures, classOf(work), lateMs) }),
     excess: newest.filter((ms) => ms > lateMs).length - allowed * newest.length,
     words: wordsOf(described, lateMs, peers, { work, others }),
   }
@@ -136,6 +141,10 @@ export function compareNode(
   const finding = worstOf([compare(own, peersOf, how), compareStreak(own, peersOf, how)])
   const slowness = own.isOfWorkers ? slownessOf(own, peersOf, how) : undefined
   return finding && slowness !== undefined ? { ...finding, slowness } : finding
+}
+
+function classOf(work: string): string {
+  return work.split(' ').at(-1)!
 }
 
 function compareStreak(
@@ -197,7 +206,7 @@ function slownessOf(
   const confirmedMs = newcomers.lastBeyondMs(quickMs)
   return {
     words: `${work} take ${duration(typicalMs)}, against ${duration(peersMs)} ${others}`,
-    classes: work.split(' ').slice(-1),
+    classes: [classOf(work)],
     ...(confirmedMs !== undefined && { confirmedAgoMs: Math.round(own.nowMs - confirmedMs) }),
   }
 }

@@ -28,7 +28,9 @@ export interface Figures {
 export interface OwnFigures extends Figures {
   /** The worst time of each unit in each round, the newest round last. Infinity: it has failed. */
   readonly timesMs: readonly (readonly number[])[]
-  /** The same for one time of each unit, without failures. The worst of many would make few busy workers seem slow. */
+  /** The unit of each of those times. */
+  readonly timedUnits: readonly (readonly number[])[]
+  /** Like `timesMs`, for one time of each unit, without failures. The worst of many would make few busy workers seem slow. */
   readonly usualMs: readonly (readonly number[])[]
   /** Most workers are always bad, so they are not left out. */
   readonly isChronic: boolean
@@ -183,6 +185,7 @@ function sumOf(rounds: readonly Round[], isChronic: boolean): OwnFigures {
     typicalMs: Math.round(10 * median(usualMs.flat())) / 10,
     usualMs,
     timesMs: rounds.map(({ timesMs }) => timesMs),
+    timedUnits: rounds.map(({ units }) => units),
     isChronic,
   }
 }

@@ -93,7 +93,8 @@ function areFigures({ rounds, units, typicalMs, leftOut = [0, 0] }: Figures): bo
   return areHistograms && areCounts(leftOut, 2) && Number.isFinite(typicalMs)
 }
 
-function isFinding({ level, excess, words, slowness }: Finding): boolean {
+function isFinding({ level, excess, words, slowness, examples }: Finding): boolean {
+  if (examples && ![examples.bad, examples.good].every(Array.isArray)) return false
   const isLevel = level === 'well' || level === 'worse' || level === 'clear'
   return isLevel && Number.isFinite(excess) && typeof words === 'string' && isDoubt(slowness)
 }

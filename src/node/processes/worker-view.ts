@@ -6,12 +6,15 @@
 import { formatWorkerId, type WorkerId } from '../../base/identity.ts'
 import type { ClassLoad } from '../../gossip/types.ts'
 import type { WorkerFigures } from '../../host/control/child-ipc.ts'
+import type { Partners } from '../../sickness/gathered.ts'
 import type { WorkerInfo } from '../../wire/rpc.ts'
 
 interface HostReport {
   readonly figures: WorkerFigures
   readonly atMs: number
   readonly needs: WakeNeeds | undefined
+  /** Its last traffic that included another worker. A worker that hangs has none any more. */
+  readonly calls: WorkerFigures['traffic']
 }
 
 /** Like `ClassLoad`, but the total of all workers. */
@@ -64,6 +67,7 @@ export class WorkerView {
         figures,
         atMs,
         needs: figures.asleep ? this.#needsOf(figures, before) : undefined,
+        calls: figures.traffic?.some((peer) => peer.with) ? figures.traffic : before?.calls,
       }
       this.#addToTotals(before, -1)
       this.#addToTotals(report, 1)
@@ -76,6 +80,15 @@ export class WorkerView {
   /** Whether the worker uses something besides memory. */
   isBusy(name: string): boolean {
     return this.#busy.has(name)
+  }
+
+  /** The busy workers, each with the busiest of its partners that `isHere`. */
+  *partners(isHere: (name: string) => boolean): ReturnType<Partners['entries']> {
+    for (const name of this.#busy) {
+      const { figures, calls } = this.#reports.get(name)!
+      const partner = calls?.find((peer) => peer.with !== undefined && isHere(peer.with))?.with
+      if (partner !== undefined) yield [name, { class: figures.class, key: figures.key, partner }]
+    }
   }
 
   gone(id: WorkerId): void {
@@ -220,6 +233,11 @@ export class KnownWorkers {
   /** All busy workers, and `idleMax` others of each process; see `WorkerView`. */
   sample(idleMax: number): KnownWorker[] {
     return this.#views().flatMap((view) => view.sample(idleMax))
+  }
+
+  partners(): Partners {
+    const isHere = (name: string): boolean => this.get(name) !== undefined
+    return new Map(this.#views().flatMap((view) => [...view.partners(isHere)]))
   }
 
   /** The total resource use of each class. */
