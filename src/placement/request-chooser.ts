@@ -7,6 +7,7 @@
  * a few more in turn.
  */
 import type { Random } from '../base/world.ts'
+import type { Machine } from './machine.ts'
 import type { RequestPrices } from './request-prices.ts'
 import { KINDS, kindOf, PAUSE_MS, RouteFailures } from './route-failures.ts'
 import { type FrontCounts, queueFactor, TargetLoads } from './target-loads.ts'
@@ -100,6 +101,8 @@ export class RouteHistory {
   readonly latency = new UsualLatency()
   /** Undefined until a request of the route fails. */
   failures: RouteFailures | undefined
+  /** The same by `Machine.id`. */
+  machineFailures: RouteFailures | undefined
   /** Mean cost of the latest choices. A request of this cost takes `latency.meanMs`. */
   cost = 1
   /** By kind of path, the part of the responses that became streams. Undefined until one does. */
@@ -183,6 +186,7 @@ export class RequestChooser {
   /** Number of the last load report seen, and own requests in flight at that time. */
   readonly #seenReport: Int32Array
   readonly #inFlightAtReport: Int32Array
+  readonly #machines: (Machine | undefined)[]
   /** When set, the compared slots are added to it, to explain the choice. */
   comparedSlots: number[] | undefined
 
@@ -214,6 +218,7 @@ export class RequestChooser {
     this.#failedMs = new Float64Array(capacity).fill(Number.NEGATIVE_INFINITY)
     this.#faultedMs = this.#failedMs.slice()
     this.#slowStartBeganMs = new Float64Array(capacity).fill(Number.NEGATIVE_INFINITY)
+    this.#machines = Array.from({ length: capacity }, () => undefined)
     this.#seenReport = new Int32Array(capacity)
     this.#inFlightAtReport = new Int32Array(capacity)
   }
@@ -234,6 +239,11 @@ export class RequestChooser {
     this.#inFlightMax[slot] = inFlightMax ?? 0
     this.#connectionsMax[slot] = connectionsMax ?? UNLIMITED
     this.#tunnelsMax[slot] = tunnelsMax ?? UNLIMITED
+  }
+
+  /** Undefined: the target is judged alone. */
+  setMachine(slot: number, machine: Machine | undefined): void {
+    this.#machines[slot] = machine
   }
 
   /** Resets the slot for a new target, or for one that is back. */
@@ -336,21 +346,25 @@ export class RequestChooser {
     this.#costRequests[slot] = -1
     this.#turns[slot] = ++this.#turn
     this.#silentSinceMs[slot] = Math.min(this.#silentSinceMs[slot]!, nowMs)
+    this.#machines[slot]?.sent(nowMs)
     if (nowMs < this.#handshakeMs[slot]! && lastingOf(request) > 0) this.#handshakeMs[slot] = nowMs
   }
 
   /** The target has begun a response, so it does not hang. */
   heard(slot: number): void {
+    this.#machines[slot]?.heard()
     this.#handshakeMs[slot] = Number.POSITIVE_INFINITY
     this.#silentSinceMs[slot] = Number.POSITIVE_INFINITY
   }
 
   /** The target has sent a response that is no failure. */
   answered(slot: number, request: BalancedRequest, nowMs: number): void {
-    const { latency, failures } = request.history
+    const { failures, machineFailures } = request.history
     this.heard(slot)
     request.history.answeredMs = nowMs
-    this.#speeds.add(slot, nowMs - request.sentMs, request.queueFactor, nowMs, latency)
+    this.#addLatency(slot, request, nowMs)
+    const machine = this.#machines[slot]
+    if (machine) machineFailures?.succeeded(machine.id, request.path, nowMs)
     if (failures?.isTroubled === true) failures.succeeded(slot, request.path, nowMs)
     if (this.#slowStartBeganMs[slot] === Number.POSITIVE_INFINITY) {
       this.#slowStartBeganMs[slot] = nowMs
@@ -366,6 +380,14 @@ export class RequestChooser {
     history.failures ??= new RouteFailures()
     const failure = { slot, path, retryAfterMs, others: this.#usable(history) }
     if (history.failures.failed(failure, nowMs)) this.#faultedMs[slot] = nowMs
+    const machine = this.#machines[slot]
+    if (machine) {
+      const others = new Set(
+        Array.from(this.#usable(history), (at) => this.#machines[at]?.id ?? -1),
+      )
+      history.machineFailures ??= new RouteFailures()
+      history.machineFailures.failed({ ...failure, slot: machine.id, others }, nowMs)
+    }
     this.#hasFailed[slot] = 1
     this.#failedMs[slot] = nowMs
     this.#costRequests[slot] = -1
@@ -373,10 +395,17 @@ export class RequestChooser {
 
   /** The client left before the response. The latency is at least the time so far. */
   clientDisconnected(slot: number, request: BalancedRequest, nowMs: number): void {
-    const { history, sentMs } = request
-    const ms = nowMs - sentMs
-    if (ms > history.latency.meanMs)
-      this.#speeds.add(slot, ms, request.queueFactor, nowMs, history.latency)
+    if (nowMs - request.sentMs > request.history.latency.meanMs)
+      this.#addLatency(slot, request, nowMs)
+  }
+
+  #addLatency(slot: number, request: BalancedRequest, nowMs: number): void {
+    const { latency } = request.history
+    const ms = nowMs - request.sentMs
+    const logarithm = this.#speeds.add(slot, ms, request.queueFactor, nowMs, latency)
+    const machine = this.#machines[slot]
+    machine?.addLatency(logarithm, nowMs, latency)
+    if (machine?.wasSlow) for (const copy of machine.slots) this.#costRequests[copy] = -1
   }
 
   /** The target reported its number of requests, and how many it serves at a time. */
@@ -462,9 +491,15 @@ export class RequestChooser {
     nowMs: number,
   ): number {
     const { latency } = history
-    const isSilent =
-      history.answeredMs - this.#silentSinceMs[slot]! > FAILURE_LATENCIES * latency.meanMs
-    const silence = isSilent ? this.loads.inFlight[slot]! + 1 : 1
+    const silentMs = history.answeredMs - FAILURE_LATENCIES * latency.meanMs
+    const machine = this.#machines[slot]
+    let silence = this.#silentSinceMs[slot]! < silentMs ? this.loads.inFlight[slot]! + 1 : 1
+    // When the evidence against a slow machine has faded, one request tests it, and not one for each copy.
+    if (
+      machine &&
+      (machine.silentSinceMs < silentMs || (machine.wasSlow && this.#slownesses[slot]! <= 1))
+    )
+      silence = machine.slots.reduce((sum, copy) => sum + this.loads.inFlight[copy]!, 1)
     const work = Math.max(this.#slownesses[slot]!, history.slownessMin) * queueCost * silence
     if (blame === 0 && lasting === 0) return work
     const failureMs = Math.max(FAILURE_MS, FAILURE_LATENCIES * Math.exp(latency.logMean))
@@ -510,6 +545,17 @@ export class RequestChooser {
 
   /** `kind`: -1 if the route has had no failures. */
   #blame(slot: number, history: RouteHistory, kind: number, nowMs: number): number {
+    const own = this.#ownBlame(slot, history, kind, nowMs)
+    const machine = this.#machines[slot]
+    if (machine === undefined || kind < 0) return own
+    const shared = history.machineFailures?.blame(machine.id, kind, nowMs) ?? 0
+    if (shared <= own) return own
+    const fails = (copy: number): boolean =>
+      this.#hasFailed[copy] === 1 && history.failures!.hasFailedLately(copy, kind)
+    return machine.isAtFault(fails) ? shared : own
+  }
+
+  #ownBlame(slot: number, history: RouteHistory, kind: number, nowMs: number): number {
     if (this.#hasFailed[slot] === 0) return 0
     const { failures } = history
     // Where all targets fail often, one is ejected by chance.
@@ -556,7 +602,8 @@ export class RequestChooser {
   #recompute(slot: number, nowMs: number): void {
     // Whether a capacity leaves room depends on the request.
     this.#costRequests[slot] = this.loads.capacities[slot]! > 0 ? -1 : this.loads.ofFront(slot)
-    this.#slownesses[slot] = this.#speeds.slowness(slot, nowMs)
+    const slowness = this.#speeds.slowness(slot, nowMs)
+    this.#slownesses[slot] = this.#machines[slot]?.slownessOfCopy(slowness, nowMs) ?? slowness
     this.#queueCosts[slot] = this.#isFull(slot, nowMs) ? FULL_COST : this.#queueCost(slot, nowMs)
   }
 

@@ -115,6 +115,10 @@ export class RouteFailures {
     return blame >= RATE_MIN && this.#pauses(target, blame, nowMs) ? blame : 0
   }
 
+  hasFailedLately(slot: number, kind: number): boolean {
+    return (this.#targets.get(slot)?.rate(kind) ?? 0) >= RATE_MIN
+  }
+
   /** Whether the target has failed within the longest pause, and not succeeded since. */
   pauses(slot: number, nowMs: number): boolean {
     const target = this.#targets.get(slot)

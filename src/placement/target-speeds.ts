@@ -64,17 +64,28 @@ export class TargetSpeeds {
     return Math.exp(mean * Math.max(0, 1 - DIFFERENCE_SCORE / score))
   }
 
-  /** Adds a latency. `queueFactor`: how much longer the requests before it have made it. */
+  /** Whether the target took over twice the usual time, however long ago that was. */
+  wasSlow(slot: number): boolean {
+    return this.#means[slot]! > Math.LN2
+  }
+
+  /** Adds a latency. `queueFactor`: how much longer the requests before it have made it. Returns its logarithm without that. */
   add(
     slot: number,
     latencyMs: number,
     queueFactor: number,
     nowMs: number,
     usual: UsualLatency,
-  ): void {
+  ): number {
     const ms = latencyMs + LATENCY_MIN_MS
     const logarithm = Math.log(ms / queueFactor)
     usual.add(logarithm, ms)
+    this.addLogarithm(slot, logarithm, nowMs, usual)
+    return logarithm
+  }
+
+  /** For a latency that `usual` has already. */
+  addLogarithm(slot: number, logarithm: number, nowMs: number, usual: UsualLatency): void {
     const recent = Number.isFinite(this.recentLogs[slot]) ? this.recentLogs[slot]! : logarithm
     this.recentLogs[slot] = recent + (logarithm - recent) / RECENT_SAMPLES
     const weight = 1 / (usual.logVariance + VARIANCE_MIN)

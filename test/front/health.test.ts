@@ -146,3 +146,20 @@ t.test('a server that refuses connections is checked more often for a while', as
   t.same(await pauses(t, {}), [1_000, 200, 200, 1_000])
   t.same(await pauses(t, { intervalMs: 1_000 }), [1_000, 1_000, 1_000, 1_000], 'unless it is set')
 })
+
+t.test('all copies of one node may be ejected, unless no other node has any', async (t) => {
+  const ejectedOf = (nodeOf: (i: number) => string): number => {
+    const outliers = new Outliers()
+    const shared = { rules: outliersSchema.parse({}), groups: ['g'] }
+    outliers.set(new Map(TEN.map((name, i) => [name, { ...shared, node: nodeOf(i) }])))
+    return TEN.filter((name) => outliers.failedInRow(name, '', 0)).length
+  }
+  t.equal(
+    ejectedOf((i) => `n${i % 2}`),
+    5,
+  )
+  t.equal(
+    ejectedOf(() => 'n1'),
+    1,
+  )
+})

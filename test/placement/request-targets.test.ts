@@ -1,5 +1,6 @@
 import t from 'tap'
 import { type Random, seededRandom } from '../../src/base/world.ts'
+import { Machine } from '../../src/placement/machine.ts'
 import {
   type BalancedRequest,
   balancedRequest,
@@ -203,5 +204,42 @@ t.test('a target that is far faster than most gets little more than its share', 
       chooser.done(slot)
     }
     t.ok(fast < (1.4 * 600) / count, `${fast} of 600 at one of ${count}`)
+  }
+})
+
+/** Two machines with so many copies each. Returns the shares of the requests in a minute of trouble. */
+function sharesOfCopies(copies: number, everyMs: number, msOf: (slot: number) => number): number[] {
+  const targets = new Targets(2 * copies, everyMs)
+  for (const first of [0, copies]) {
+    const machine = new Machine()
+    machine.slots = Array.from({ length: copies }, (_, i) => first + i)
+    for (const slot of machine.slots) targets.chooser.setMachine(slot, machine)
+  }
+  targets.run(5_000, () => 20)
+  targets.run(60_000, msOf)
+  return targets.sentTo.map((count) => (count * everyMs) / 60_000)
+}
+const total = (shares: number[]): number => shares.reduce((sum, share) => sum + share, 0)
+
+t.test('a bad machine gets hardly more requests with many copies than with one', async (t) => {
+  const random = seededRandom(1)
+  const troubles = {
+    fails: () => -2,
+    'fails now and then': () => (random.next() < 0.3 ? -2 : 20),
+    'is slow': () => 400,
+  }
+  for (const [trouble, msOf] of Object.entries(troubles)) {
+    const [one, ...many] = [1, 8, 32].map((copies) =>
+      total(sharesOfCopies(copies, 50, (slot) => (slot < copies ? msOf() : 20)).slice(0, copies)),
+    )
+    t.ok(Math.max(...many) < 1.5 * one! + 0.02, `it ${trouble}: ${many.join(', ')} against ${one}`)
+  }
+})
+
+t.test('single bad copies leave the other copies of their machine at work', async (t) => {
+  for (const ms of [-2, 2_000]) {
+    const shares = sharesOfCopies(8, 4, (slot) => (slot < 2 ? ms : 20))
+    const [bad, siblings] = [total(shares.slice(0, 2)), total(shares.slice(2, 8))]
+    t.ok(bad < 0.01 && siblings > 0.3, `${ms} ms: ${bad} and ${siblings}`)
   }
 })

@@ -103,7 +103,7 @@ const rules = {
   ),
   ejectionMsMax: ms.describe('Maximum ejection time in milliseconds.'),
   ejectedMax: fraction.describe(
-    "Maximum fraction of a route's upstreams that may be ejected at the same time, rounded down: 0.1 of five upstreams is none. Absent: a tenth, but always at least one.",
+    "Maximum fraction of a route's upstreams that may be ejected at the same time, rounded down: 0.1 of five upstreams is none. Absent: a tenth, but always at least one. If a command runs on several nodes, the copies of one node may count as one upstream.",
   ),
   upstreamsMin: integer(2).describe(
     'Success rates are compared only if at least this many upstreams had `requestsMin` requests in the interval.',

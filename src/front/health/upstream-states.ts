@@ -431,10 +431,10 @@ export class UpstreamStates {
     )
     this.#outliers.set(
       new Map(
-        Array.from(servers).flatMap(([id, { url, outliers: own }]) => {
+        Array.from(servers).flatMap(([id, { url, outliers: own, copy }]) => {
           const ofRoutes = groups.get(url)
           const rules = { ...outliers, ...own } as Config['outliers']
-          return ofRoutes === undefined ? [] : [[id, { rules, groups: ofRoutes }]]
+          return ofRoutes === undefined ? [] : [[id, { rules, groups: ofRoutes, node: copy?.node }]]
         }),
       ),
     )

@@ -135,6 +135,8 @@ interface WatchedUpstream {
   rules: OutlierRules
   /** Names of its groups. Only a part of each group may be ejected at a time. */
   groups: readonly string[]
+  /** Set for the copy of a command. */
+  node: string | undefined
   /** Number of the current interval; undefined: the first one has not begun. */
   interval: number | undefined
   requests: number
@@ -164,9 +166,14 @@ export class Outliers {
   }
 
   /** Replaces the set of watched servers. */
-  set(upstreams: ReadonlyMap<string, { rules: OutlierRules; groups: readonly string[] }>): void {
+  set(
+    upstreams: ReadonlyMap<
+      string,
+      { rules: OutlierRules; groups: readonly string[]; node?: string | undefined }
+    >,
+  ): void {
     for (const url of this.#watched.keys()) if (!upstreams.has(url)) this.#watched.delete(url)
-    for (const [url, { rules, groups }] of upstreams) {
+    for (const [url, { rules, groups, node }] of upstreams) {
       const known = this.#watched.get(url)
       if (known !== undefined) Object.assign(known, { rules, groups })
       else {
@@ -178,7 +185,7 @@ export class Outliers {
           ejectedMs: 0,
           untilMs: undefined,
         }
-        this.#watched.set(url, { rules, groups, ...state })
+        this.#watched.set(url, { rules, groups, node, ...state })
       }
     }
   }
@@ -283,7 +290,7 @@ export class Outliers {
   }
 
   #eject(url: string, one: WatchedUpstream, why: string, nowMs: number): Ejection | undefined {
-    if (one.untilMs !== undefined || one.groups.some((group) => this.#isFull(group, one.rules))) {
+    if (one.untilMs !== undefined || one.groups.some((group) => this.#isFull(group, one))) {
       return undefined
     }
     one.times += 1
@@ -293,17 +300,17 @@ export class Outliers {
     return { url, why, ms }
   }
 
-  /** Whether no further server of the group may be ejected. */
-  #isFull(group: string, { ejectedMax }: OutlierRules): boolean {
-    let all = 0
-    let ejected = 0
-    for (const { groups, untilMs } of this.#watched.values()) {
-      if (!groups.includes(group)) continue
-      all += 1
-      if (untilMs !== undefined) ejected += 1
-    }
-    if (ejectedMax === undefined && ejected === 0) return false
-    return (ejected + 1) / all > (ejectedMax ?? EJECTED_MAX)
+  /** Whether `next` may not be ejected from the group. Where several nodes have copies, those of one may count as one server. */
+  #isFull(group: string, next: WatchedUpstream): boolean {
+    const { ejectedMax } = next.rules
+    const all = [...this.#watched.values()].filter(({ groups }) => groups.includes(group))
+    const ejected = all.filter((one) => one === next || one.untilMs !== undefined)
+    const areTooMany = (count: number, of: number): boolean =>
+      (ejectedMax !== undefined || count > 1) && count / of > (ejectedMax ?? EJECTED_MAX)
+    const machinesOf = (servers: readonly WatchedUpstream[]): number =>
+      new Set(servers.map((one) => one.node ?? one)).size
+    if (!areTooMany(ejected.length, all.length)) return false
+    return machinesOf(all) === 1 || areTooMany(machinesOf(ejected), machinesOf(all))
   }
 }
 

@@ -5,6 +5,7 @@ import { formatAddress } from '../../base/address.ts'
 import { AriesError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
 import { UPSTREAMS_MAX } from '../../config/backends.ts'
+import { Machine } from '../../placement/machine.ts'
 import type { RequestChooser, TargetHealth } from '../../placement/request-chooser.ts'
 import type { CopyWork } from '../../wire/copies.ts'
 import { CopyUse } from '../copies/copy-use.ts'
@@ -223,6 +224,7 @@ export class Upstreams {
   #copies = NO_COPIES
   /** By the id of the copy. They outlive a route that is removed while it has responses. */
   #uses = new Map<string, CopyUse>()
+  #machines = new Map<string, Machine>()
   /** By `serverId`. */
   #servers = new Map<string, Upstream>()
   #byUrl = new Map<string, readonly Upstream[]>()
@@ -395,6 +397,7 @@ export class Upstreams {
     ).values()) {
       for (const upstream of same) upstream.clients = same[0]!.clients
     }
+    this.#renewMachines()
     const found = Map.groupBy(this.#servers.values(), ({ address }) => address.url)
     const urls = new Map(addresses.map(({ url }) => [url, found.get(url) ?? []]))
     for (const url of this.#byUrl.keys()) if (!urls.has(url)) this.#forget(url)
@@ -404,6 +407,21 @@ export class Upstreams {
     // At startup all servers are new, so none needs a slow start.
     if (before.size === 0) return
     for (const [id, { slot }] of this.#servers) if (!before.has(id)) this.#chooser.renew(slot)
+  }
+
+  /** Code on trial may fail where the old code works, so its copies are judged apart. */
+  #renewMachines(): void {
+    const before = this.#machines
+    this.#machines = new Map()
+    const byMachine = Map.groupBy(this.#servers.values(), ({ address: { url, copy } }) =>
+      copy ? `${url} ${copy.node} ${copy.isNew}` : undefined,
+    )
+    for (const [name, servers] of byMachine) {
+      const slots = servers.map(({ slot }) => slot)
+      const machine = name === undefined ? undefined : (before.get(name) ?? new Machine())
+      for (const slot of slots) this.#chooser.setMachine(slot, machine)
+      if (machine) this.#machines.set(name!, Object.assign(machine, { slots }))
+    }
   }
 
   /** A renamed server keeps its slot, so that its requests still count for its limits. Returns the former server of each new id. */
