@@ -248,9 +248,10 @@ function areApart(guard: WayRoute, open: WayRoute): boolean {
   return false
 }
 
-/** An earlier route that names single paths is an intended exception, as `/login` is before `/*`. */
+/** An earlier route that names single paths is an intended exception, as `/login` is before `/*`. So is one for preflights. */
 function isException(open: Entry, guard: Entry, isBare: boolean): boolean {
   if (open.order > guard.order) return false
+  if (open.route.methods?.join() === 'OPTIONS') return true
   if (isRegexPath(open.route.path)) return isBare
   const { pattern } = open
   if (pattern.isOpen) return false

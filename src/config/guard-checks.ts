@@ -152,6 +152,8 @@ class GuardChecks {
     for (const { route, pattern, host } of reach.entries) {
       const { path } = route
       if (isRegexPath(path) || !/.\/$/.test(path) || !isGuard(route)) continue
+      // A page that is gone says nothing about the pages below it.
+      if ('respond' in route && route.respond.status === 410) continue
       const below = { ...route, host: exampleHost(host), methods: route.methods?.slice(0, 1) }
       const open = reach
         .entrancesOf(route)

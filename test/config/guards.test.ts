@@ -112,6 +112,8 @@ t.test('needs no line for usual exceptions, or where no request gets past', asyn
     [{ ...admin, path: ['/admin/', '/admin/*'] }, rest],
     [admin, { ...rest, path: { regex: '\\.php$' } }],
     [all, admin],
+    [{ ...rest, methods: ['OPTIONS'] }, admin, rest],
+    [{ path: '/old-post/', respond: { status: 410 } }, rest],
     [
       { path: '/a/*', methods: ['GET'], auth, files: '/www/a' },
       { path: '/*', files: '/www' },
