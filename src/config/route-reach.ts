@@ -70,7 +70,8 @@ export class RouteReach {
 
   /** The first earlier route that takes all requests of `entry`, or all of them that arrive at `entrance`. */
   covering(entry: Entry, entrance?: Entrance): Entry | undefined {
-    const { route, pattern, host, order } = entry
+    const { route, host, order } = entry
+    const pattern = isRegexPath(route.path) ? compilePath(folderOf(route.path)) : entry.pattern
     // A path that only `entry` and routes at least as broad can match.
     const segments = pattern.segments.map((segment) => segment ?? ANY)
     const path = `/${[...segments, ...(pattern.isOpen ? [ANY] : [])].join('/')}`
@@ -142,6 +143,13 @@ export class RouteReach {
     }
     return undefined
   }
+}
+
+/** A plain path that has all paths of an expression: `/uploads/*` for `^/uploads/.+\.php$`. */
+function folderOf(path: string): string {
+  const outsideOfGroups = path.replace(/\\.|\([^()]*\)/g, '')
+  const folder = /^~(?:\(\?i\))?\^((?:\/(?:[\w-]|\\\.)+)+)\/(?![?*{])/.exec(path)?.[1]
+  return folder && !outsideOfGroups.includes('|') ? `${folder.replaceAll('\\', '')}/*` : '/*'
 }
 
 function entrancesOf({ listeners, front }: Site): Entrance[] {

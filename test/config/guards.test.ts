@@ -133,11 +133,19 @@ t.test('needs no line for usual exceptions, or where no request gets past', asyn
 t.test('refuses a guard that guards nothing, also beside a public route', async (t) => {
   const open = { ...rest, public: true }
   const refusal = { respond: { status: 403 } }
+  const api = { ...open, path: '/api/*' }
   const cases: [object[], RegExp][] = [
     [[open, admin], /routes\[1\]: is never reached, so it guards nothing: routes\[0\]/],
     [[{ path: '/:lang/*', ...other }, admin], /routes\[1\]: is never reached/],
     [[open, { path: '/.git/*', ...refusal }], /routes\[1\]: is never reached/],
     [[open, { ...admin, path: { regex: 'admin' } }], /routes\[1\]: is never reached/],
+    [[api, { ...admin, path: { regex: '^/api/v1\\.0/(a|b)/' } }], /routes\[1\]: is never reached/],
+    [
+      [api, { path: { regex: '(?i)^/api/.*\\.sql$' }, ...refusal }],
+      /routes\[1\]: is never reached/,
+    ],
+    [[api, { path: { regex: '^/api/(a|b)$|\\.sql$' }, ...refusal }], /^valid$/],
+    [[api, { path: { regex: '^/api/?x' }, ...refusal }], /^valid$/],
     [
       [
         { ...rest, auth },
