@@ -13,7 +13,7 @@ import {
   needsOf,
   type RouteReach,
 } from './route-reach.ts'
-import { urlsOf } from './routes.ts'
+import { positionOf, urlsOf } from './routes.ts'
 import type { Route } from './schema.ts'
 import { isRegexPath } from './text/key-parts.ts'
 import { fillTemplate, type PathMatcher, PathPattern } from './text/path-pattern.ts'
@@ -39,6 +39,8 @@ interface Way {
 interface WayRoute extends Entry {
   readonly guards: readonly Guard[]
   readonly needs: ReadonlyMap<string, string>
+  /** All hosts of its route in the file. */
+  readonly hosts: ReadonlySet<string | undefined>
 }
 
 /** Each pair of routes that needs sample requests counts. So many take a few seconds. */
@@ -146,6 +148,7 @@ export function patternOf(template: string): PathPattern {
 function waysOf(entries: readonly Entry[]): Way[] {
   const ways = new Map<string, Way>()
   const urls = new Map<string, string>()
+  const hostsAt = new Map<number, Set<string | undefined>>()
   for (const entry of entries) {
     const { route } = entry
     const targets = targetsOf(route, urls)
@@ -158,7 +161,8 @@ function waysOf(entries: readonly Entry[]): Way[] {
       const pattern = isRegex ? entry.pattern : patternOf(template)
       return { targets, template, pattern, host: undefined, routes: [] }
     })
-    way.routes.push({ ...entry, guards: guardsOf(route), needs: new Map(needsOf(route)) })
+    const hosts = hostsAt.getOrInsert(positionOf(route, entry.order), new Set()).add(entry.host)
+    way.routes.push({ ...entry, guards: guardsOf(route), needs: new Map(needsOf(route)), hosts })
   }
   return [...ways.values()]
 }
@@ -237,10 +241,11 @@ export function exampleOf(template: string): string {
     .replace(/\*$/, ANY)
 }
 
-/** Whether the routes are for different sites or tenants. */
+/** Whether the routes are for different sites or tenants. The hosts that one route lists are one site. */
 function areApart(guard: WayRoute, open: WayRoute): boolean {
   const [one, other] = [guard.host, open.host]
-  if (one && other && !coversHost(one, other) && !coversHost(other, one)) return true
+  const isAlias = open.hosts.has(one) && !guard.hosts.has(other)
+  if (one && other && !isAlias && !coversHost(one, other) && !coversHost(other, one)) return true
   for (const [name, value] of guard.needs) {
     const its = open.needs.get(name) ?? value
     if (its !== value && its !== '*' && value !== '*') return true

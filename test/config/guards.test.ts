@@ -41,6 +41,7 @@ t.test('refuses a route that leads past a guard, unless it is public', async (t)
     [{ ...admin, host: 'a.test' }, rest, 'to other hosts'],
     [{ ...admin, host: 'a.test' }, { ...rest, host: '*.test' }, 'to other hosts'],
     [{ ...rest, auth, host: 'a.test' }, rest, 'to other hosts'],
+    [{ ...admin, host: 'a.test' }, { ...rest, host: ['a.test', 'www.a.test'] }, 'to other hosts'],
     [{ ...admin, scheme: 'https' }, rest, 'over http'],
     [{ ...admin, listener: 'secure' }, rest, 'at other listeners'],
     [{ ...admin, listener: 'secure' }, { ...rest, listener: 'plain' }, 'at other listeners'],
@@ -112,6 +113,7 @@ t.test('needs no line for usual exceptions, or where no request gets past', asyn
     [{ ...admin, path: ['/admin/', '/admin/*'] }, rest],
     [admin, { ...rest, path: { regex: '\\.php$' } }],
     [all, admin],
+    [admin, rest].map((route) => ({ ...route, host: ['a.test', 'www.a.test'] })),
     [{ ...rest, methods: ['OPTIONS'] }, admin, rest],
     [{ path: '/old-post/', respond: { status: 410 } }, rest],
     [
