@@ -31,6 +31,8 @@ interface Way {
   readonly targets: readonly string[]
   /** The paths at the targets. */
   readonly template: string
+  /** The paths of clients. */
+  readonly path: string
   readonly pattern: PathMatcher
   readonly host: undefined
   readonly routes: WayRoute[]
@@ -152,19 +154,31 @@ function waysOf(entries: readonly Entry[]): Way[] {
   for (const entry of entries) {
     const { route } = entry
     const targets = targetsOf(route, urls)
-    const rewrite = 'rewrite' in route ? route.rewrite : undefined
-    const isRegex = isRegexPath(route.path)
-    // The front itself guards the files of a folder, and nothing leads back from a rewrite to an expression.
+    const { path, rewrite } = plainRewriteOf(entry)
+    const isRegex = isRegexPath(path)
+    // The front itself guards the files of a folder, and nothing leads back from other rewrites to an expression.
     if (targets.length === 0 || (isRegex && ('files' in route || rewrite !== undefined))) continue
-    const template = 'files' in route ? route.files + (rewrite ?? '/*') : (rewrite ?? route.path)
+    const template = 'files' in route ? route.files + (rewrite ?? '/*') : (rewrite ?? path)
     const way = ways.getOrInsertComputed(JSON.stringify([targets, template, route.path]), () => {
       const pattern = isRegex ? entry.pattern : patternOf(template)
-      return { targets, template, pattern, host: undefined, routes: [] }
+      return { targets, template, path, pattern, host: undefined, routes: [] }
     })
     const hosts = hostsAt.getOrInsert(positionOf(route, entry.order), new Set()).add(entry.host)
     way.routes.push({ ...entry, guards: guardsOf(route), needs: new Map(needsOf(route)), hosts })
   }
   return [...ways.values()]
+}
+
+/** An expression that only replaces the start of a path, as `^/v1/(.*)` with `/$1` does, counts as `/v1/*` with `/*`. */
+function plainRewriteOf({ route, pattern }: Entry): { path: string; rewrite: string | undefined } {
+  const rewrite = 'rewrite' in route ? route.rewrite : undefined
+  const isTried = rewrite !== undefined && isRegexPath(route.path) && !('files' in route)
+  for (const sample of isTried ? samplesOf(pattern) : []) {
+    const both = [sample, fillTemplate(rewrite!, pattern.match(sample) ?? {}, '')]
+    if (both.every((each) => each.endsWith(`/${ANY}`)))
+      return { path: `${sample.slice(0, -1)}*`, rewrite: `${both[1]!.slice(0, -1)}*` }
+  }
+  return { path: route.path, rewrite }
 }
 
 interface TargetWays {
@@ -219,7 +233,7 @@ function* otherWays(
         const key = `${ids.getOrInsert(way, ids.size)} ${sample}`
         if (seen.has(key) || !isMatch(way.pattern, sample)) continue
         seen.add(key)
-        const written = way.routes[0]!.route.path
+        const written = way.path
         const path = isRegexPath(written)
           ? sample
           : exampleOf(fillTemplate(encodePath(written), way.pattern.match(sample)!, ''))
