@@ -76,7 +76,7 @@ export class FileGuards {
       const serving = servingOf(route, order)
       if (serving) this.#servings.set(route, serving)
     }
-    const all = [...this.#servings.values()]
+    const all = [...this.#servings.values()].flatMap(withExtensions)
     this.#folders = new RealPaths(
       all.map(({ base }) => base),
       (known) => {
@@ -164,6 +164,17 @@ function servingOf(route: CompiledRoute, order: number): Serving | undefined {
     extensions: (route.kind === 'files' && route.extensions) || [],
     isWhole: isMatch(pattern, `${stem}/${ANY}/${ANY}`),
   }
+}
+
+/** A route for the one name `/report` serves `report.html`, too, if it has that extension. */
+function withExtensions(serving: Serving): Serving[] {
+  const { pattern, stem, base, extensions } = serving
+  const endings = pattern.only === stem ? extensions.map((each) => `.${each}`) : []
+  return ['', ...endings].map((end) => ({
+    ...serving,
+    stem: stem + encodeName(end),
+    base: base + end,
+  }))
 }
 
 function suspectsOf(own: Serving, found: FoundContent, { servings, baseOf }: Folders): Suspects {
