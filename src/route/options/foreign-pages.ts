@@ -2,6 +2,7 @@
  * Keeps pages of other sites from opening a WebSocket with the login of their visitor. Browsers add passwords and
  * cookies to a handshake by themselves, and let any page read the messages, because CORS does not apply to WebSockets.
  */
+import { isLoopback } from '../../base/address.ts'
 import { AriesError } from '../../base/errors.ts'
 import { denied } from '../logins/login.ts'
 import { routeOption } from '../option.ts'
@@ -51,8 +52,16 @@ function isOtherSite(origin: string, host: string): boolean {
   return /^https?:/.test(origin) && siteOf(origin) !== siteOf(`http://${host}`)
 }
 
-/** An IP address, or the last two labels of a name. So all names below a suffix such as `co.uk` count as one site. */
+/** Endings such as `.co.uk` and `.com.au`, below which strangers register their names. */
+const SHARED_ENDING = /\.(?:ac|com?|edu|gov?|net?|org?)\.[a-z]{2}$/
+
+/** All loopback addresses are one site: the server of a page in development often has another name than Aries. */
 function siteOf(url: string): string | undefined {
-  const name = URL.parse(url)?.hostname.replace(/\.$/, '')
-  return name === undefined || /^[\d.]+$/.test(name) ? name : name.split('.').slice(-2).join('.')
+  const name = URL.parse(url)?.hostname.replace(/\.$|[[\]]/g, '')
+  if (name !== undefined && isLoopback(name)) return 'localhost'
+  if (name === undefined || /^[\d.]+$/.test(name)) return name
+  return name
+    .split('.')
+    .slice(SHARED_ENDING.test(name) ? -3 : -2)
+    .join('.')
 }
