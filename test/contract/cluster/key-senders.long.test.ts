@@ -40,7 +40,7 @@ t.test('without any of that, all credentials count', async (t) => {
 })
 
 t.test('any other header may name the user', async (t) => {
-  const names = ['x-auth-token', 'x-shop', 'cf-access-client-id', 'x-user-ip']
+  const names = ['x-auth-token', 'x-shop', 'cf-access-client-id', 'x-user-ip', 'x-original-login']
   for (const name of names) {
     for (const path of [`/open/${name}`, `/task/a${name}`, `/task/b${name}?call=order-k`]) {
       const as = (user: string) => post(path, 'lang=en', { [name]: user })
@@ -53,11 +53,29 @@ t.test('any other header may name the user', async (t) => {
   }
 })
 
+t.test('users who share a password or an API key are told apart by their sessions', async (t) => {
+  for (const shared of [{ authorization: 'Basic YTpi' }, { 'x-api-key': 'of-the-page' }]) {
+    for (const name of ['connect.sid', 'PHPSESSID', '_shop_session']) {
+      const path = `/open/${Object.keys(shared).join()}-${name}`
+      const as = (user: string, visit: number) =>
+        post(path, `_ga=${visit}; ${name}=${user}; _uetsid=${visit}; XSRF-TOKEN=${visit}`, shared)
+      t.match(
+        [await as('ann', 1), await as('bob', 1), await as('ann', 2)],
+        [/^1$/, REFUSED, /^1$/],
+        path,
+      )
+    }
+  }
+  for (const session of ['1', '2'])
+    t.equal(await post('/open/bearer', `session=${session}`, { authorization: 'Bearer ann' }), '1')
+})
+
 t.test('a retry may have new headers of tracing, of proxies and of its client', async (t) => {
   const names = `traceparent tracestate baggage b3 X-B3-SpanId X-Request-Id X-Correlation-ID sentry-trace
     X-Amzn-Trace-Id X-Cloud-Trace-Context x-datadog-parent-id uber-trace-id newrelic X-Request-Start
     CF-Ray X-Forwarded-For X-Real-IP X-Stainless-Retry-Count amz-sdk-request X-Attempt X-Timestamp
-    Date User-Agent Accept-Language Referer Sec-Fetch-User X-CSRF-Token DPoP Stripe-Signature`
+    Date User-Agent Accept-Language Referer Sec-Fetch-User X-CSRF-Token DPoP Stripe-Signature
+    X-Unique-ID X-ARR-LOG-ID Rndr-Id`
   const attempt = (value: string) => names.split(/\s+/).map((name) => [name, value])
   const ann = [
     ['X-Auth-Token', 'ann'],
