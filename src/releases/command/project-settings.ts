@@ -171,5 +171,8 @@ export function isOwn(path: string): boolean {
 
 /** Whether it is a program or a folder. Other arguments of a command, such as a database or credentials, need not travel. */
 function isCode(path: string): boolean {
-  return PROGRAM.test(path) || (existsSync(path) && (statSync(path).mode & 0o111) !== 0)
+  if (PROGRAM.test(path)) return true
+  const stats = existsSync(path) ? statSync(path) : undefined
+  // `/dev/stderr` may be a socket, which has every permission and no real path.
+  return stats !== undefined && !stats.isSocket() && (stats.mode & 0o111) !== 0
 }
