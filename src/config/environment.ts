@@ -2,6 +2,7 @@
 import { accessSync, constants } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { resolve } from 'node:path'
+import { isDeepStrictEqual } from 'node:util'
 import { follow, ENVIRONMENT_FILE as NAME, valuesIn } from '../base/environment-file.ts'
 import { reasonOf } from '../base/files.ts'
 import { cleanValue, decodeText, EncodingError } from '../base/text.ts'
@@ -56,6 +57,13 @@ interface Origins {
 /** The values of the file when it was last read. The start of a process thus never waits for a stalled file system. */
 let lastValues: Record<string, string> | undefined
 
+let edits = 0
+
+/** How often this process has found other values in the file. Processes that have started before an edit keep their values. */
+export function environmentEdits(): number {
+  return edits
+}
+
 /** Reads the file. Each load of the configuration does that. */
 export async function currentEnvironment(): Promise<Environment> {
   const file = environmentFile()
@@ -67,7 +75,9 @@ export async function currentEnvironment(): Promise<Environment> {
   const text = decodeText(bytes)
   // Its names are garbled, too, so the file would seem empty.
   if (text.includes('\0')) throw new EncodingError(file, '')
-  lastValues = valuesIn(text)
+  const values = valuesIn(text)
+  if (lastValues && !isDeepStrictEqual(values, lastValues)) edits++
+  lastValues = values
   process.env[ORIGINS] ??= JSON.stringify(originsOf(lastValues))
   const exported = exportedNow()?.values ?? {}
   follow(['PGUSER', 'PGPASSWORD'].filter((name) => name in exported))

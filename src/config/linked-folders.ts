@@ -3,7 +3,7 @@ import { isLoopback, plainHost } from '../base/address.ts'
 import type { ConfigDocument } from './document.ts'
 import type { CommandConfig } from './schema/command.ts'
 import { type LinkedFolder, linkedPathOf } from './schema/push.ts'
-import type { ClusterMap } from './schema.ts'
+import type { ClusterMap, Config } from './schema.ts'
 
 /** Frameworks and tools make the files in these folders again when they are missing. */
 const KNOWN_CACHES =
@@ -28,10 +28,7 @@ export function judgeLinkedFolders(
   { pin, copies }: Pick<CommandConfig, 'pin' | 'copies'>,
   { nodes, join }: Places,
 ): LinkedVerdict {
-  const kinds = folders.map((each) => {
-    if (typeof each !== 'string') return each.kind
-    return KNOWN_CACHES.test(linkedPathOf(each)) ? 'cache' : 'data'
-  })
+  const kinds = folders.map(kindOf)
   const machineOf = (id: string): string => {
     const host = nodes.find((node) => node.id === id)?.host ?? id
     return isLoopback(host) ? 'loopback' : plainHost(host)
@@ -44,6 +41,35 @@ export function judgeLinkedFolders(
     lifecycle: isAlone && kinds.some((kind) => kind !== 'cache') ? 'stop-first' : 'start-first',
     divided: kinds.flatMap((kind, i) => (isSpread && kind === 'data' ? i : [])),
   }
+}
+
+function kindOf(folder: LinkedFolder): 'cache' | 'shared' | 'data' {
+  if (typeof folder !== 'string') return folder.kind
+  return KNOWN_CACHES.test(linkedPathOf(folder)) ? 'cache' : 'data'
+}
+
+export interface BeforePlace {
+  /** Such as "the command notes". */
+  readonly owner: string
+  readonly nodes: readonly string[]
+  /** Only the machines of these nodes have the data of the linked folders. */
+  readonly isRequired: boolean
+}
+
+/** Where `push.before` runs: beside the first pinned program, and a command with `stop-first` comes first. Undefined: anywhere. Pure. */
+export function placeOfBefore({
+  commands,
+  classes,
+  push,
+}: Pick<Config, 'commands' | 'classes' | 'push'>): BeforePlace | undefined {
+  const isSingle = ({ lifecycle }: CommandConfig): number => Number(lifecycle === 'stop-first')
+  const inOrder = [...(commands?.values() ?? [])].sort((a, b) => isSingle(b) - isSingle(a))
+  const pinned = [
+    ...inOrder.map(({ name, pin }) => ({ owner: `the command ${name}`, nodes: pin })),
+    ...Array.from(classes, ([name, { pin }]) => ({ owner: `the class ${name}`, nodes: pin })),
+  ].find(({ nodes }) => nodes)
+  const isRequired = push.linkedFolders.some((folder) => kindOf(folder) === 'data')
+  return pinned && { owner: pinned.owner, nodes: pinned.nodes!, isRequired }
 }
 
 /** Gives each command without a `lifecycle` its default, and reports the folders that its copies would not share. */

@@ -61,7 +61,11 @@ export interface NodeCode {
   /** The release of the accepted generation. Undefined: its code was not pushed. */
   readonly release: string | undefined
   /** The classes and tasks of that generation. */
-  readonly modules: Pick<Config, 'classes' | 'tasks' | 'commands' | 'codeStart'> | undefined
+  readonly modules:
+    | (Pick<Config, 'classes' | 'tasks' | 'commands' | 'codeStart'> & {
+        readonly environmentEdits: number
+      })
+    | undefined
   /** The releases of all its hosts and pools. */
   readonly inUse: readonly string[]
   /** Why a copy of an accepted command has not started, with its last output. */

@@ -1,3 +1,4 @@
+import { environmentEdits } from '../../config/environment.ts'
 import type { Config } from '../../config/schema.ts'
 
 type Code = Pick<Config, 'codeRelease' | 'codeStart' | 'classes' | 'tasks' | 'commands' | 'project'>
@@ -7,11 +8,12 @@ type Code = Pick<Config, 'codeRelease' | 'codeStart' | 'classes' | 'tasks' | 'co
  * the same classes and tasks. Running processes must not load those files: only a deploy changes their code.
  */
 export class GenerationReleases {
-  readonly #byGeneration = new Map<number, Code>()
+  readonly #byGeneration = new Map<number, Code & { readonly environmentEdits: number }>()
 
   /** The processes of the generation run the code of this configuration. */
   pin(generation: number, config: Code): void {
-    this.#byGeneration.set(generation, config)
+    const edits = this.codeOf(generation)?.environmentEdits ?? environmentEdits()
+    this.#byGeneration.set(generation, { ...config, environmentEdits: edits })
   }
 
   /** Takes note of modules that a changed configuration adds, and forgets the generations before `running`. */
@@ -23,7 +25,8 @@ export class GenerationReleases {
     }
   }
 
-  codeOf(generation: number): Code | undefined {
+  /** `environmentEdits`: when the generation began. */
+  codeOf(generation: number): (Code & { readonly environmentEdits: number }) | undefined {
     return this.#byGeneration.get(generation)
   }
 

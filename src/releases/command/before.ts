@@ -88,7 +88,15 @@ export class Before {
   }
 
   #chooseNode(): Reached {
-    const nodes = this.#nodes
+    const place = [...this.#init.findings.values()].find((each) => each.beforePlace)?.beforePlace
+    const { pinned = [], others = [] } = Object.groupBy(this.#nodes, ({ id }) =>
+      place?.nodes.includes(id) ? 'pinned' : 'others',
+    )
+    if (place?.isRequired && pinned.length === 0)
+      refuse(
+        `push.before has to run on ${place.nodes.join(' or ')}, where ${place.owner} has its linked folders, and that node takes no part in this push; push again when the node is back. ${SKIP}`,
+      )
+    const nodes = place?.isRequired ? pinned : [...pinned, ...others]
     if (nodes.length === 0)
       refuse(
         `push.before needs a node, and no node takes part in this push; add a node, or run the command yourself before the push and remove the setting. ${SKIP}`,

@@ -64,6 +64,10 @@ export function changeLines(byMember: ByMember, files: FileChanges | undefined):
       [`commands ${how}`, joined(({ commands }) => commands[how])],
     ]),
     ['settings changed', joined(({ settings }) => settings)],
+    [
+      'environment changed on',
+      [...byMember].flatMap(([{ id }, each]) => (each.hasOldEnvironment ? id : [])),
+    ],
     ['members removed', [...byMember].filter(([, { leaves }]) => leaves).map(([{ id }]) => id)],
   ]
   const lines = lists.flatMap(([title, names]) => listLines(title, names))

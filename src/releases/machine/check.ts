@@ -7,9 +7,10 @@ import { toAriesError } from '../../base/errors.ts'
 import { folderProblem } from '../../base/files.ts'
 import type { Logger } from '../../base/log.ts'
 import { ConfigDocument } from '../../config/document.ts'
-import { currentEnvironment } from '../../config/environment.ts'
+import { currentEnvironment, environmentEdits } from '../../config/environment.ts'
 import { projectFolderOf } from '../../config/find.ts'
 import { resolveKeys } from '../../config/keys.ts'
+import { placeOfBefore } from '../../config/linked-folders.ts'
 import { mapRefusal } from '../../config/map.ts'
 import { restartNote } from '../../config/restart.ts'
 import { nameOfRoute, usesAcme } from '../../config/routes.ts'
@@ -94,7 +95,12 @@ async function examine(check: Check): Promise<Checked> {
   const isNew = (kind: 'classes' | 'tasks'): boolean =>
     [...config[kind].keys()].some((name) => !before?.[kind].has(name))
   const addsModules = isNew('classes') || isNew('tasks')
-  const { isBehind, needsDeploy } = codeStanding(check, config)
+  const { isBehind, needsDeploy: hasOtherCode } = codeStanding(check, config)
+  // A rollback is the way out of an outage, so a new value that breaks the code must not stop it.
+  const hasOldEnvironment =
+    !check.isRollback &&
+    (serving?.code?.().modules?.environmentEdits ?? Infinity) < environmentEdits()
+  const needsDeploy = hasOtherCode || hasOldEnvironment
   if (role === 'front') warnings.push(...(await checkFront(config, before)))
   else {
     if (needsDeploy) await checkPrograms(config, id)
@@ -123,6 +129,7 @@ async function examine(check: Check): Promise<Checked> {
     leaves: !lists(config) && (lists(active) || config.map.join === undefined),
     lacksMap: check.ledger.map !== undefined && !folder.has(check.ledger.map.release),
     needsDeploy,
+    hasOldEnvironment,
     hasModules: config.classes.size + config.tasks.size + (config.commands?.size ?? 0) > 0,
     addsModules,
     removesClasses: [...(before?.classes.keys() ?? [])].some((name) => !config.classes.has(name)),
@@ -130,6 +137,7 @@ async function examine(check: Check): Promise<Checked> {
     trialMs: config.deploy.trialMs,
     rollout: 'parallel' as const,
     beforeProblem: role === 'node' ? await beforeProblemOf(config) : undefined,
+    beforePlace: placeOfBefore(config),
     withheldVariables: withheldVariablesOf(config),
     hasCheck: config.push.check !== undefined,
     checkTimeoutMs: config.push.checkTimeoutMs,

@@ -1,4 +1,5 @@
 /** The steps of `POST /api/releases/{id}`, and their client. */
+
 import { Readable } from 'node:stream'
 import { json } from 'node:stream/consumers'
 import { requestOf } from '../../admin/operation.ts'
@@ -7,6 +8,7 @@ import type { TrafficCounts } from '../../admin/traffic-info.ts'
 import { AriesError, fromBody } from '../../base/errors.ts'
 import { adminTokens } from '../../base/keys.ts'
 import { Agent } from '../../base/undici.ts'
+import type { BeforePlace } from '../../config/linked-folders.ts'
 import type { StopPhase } from '../../member/release-follower.ts'
 import { adminConnector, UNKNOWN_KEY } from '../../wire/admin-connector.ts'
 import { HEADER } from '../../wire/headers.ts'
@@ -90,6 +92,8 @@ export interface Findings {
   /** The machine could not fetch the release with the ledger's cluster file. */
   readonly lacksMap: boolean
   readonly needsDeploy: boolean
+  /** The node has started its code before the last edit of its environment file. */
+  readonly hasOldEnvironment?: boolean
   readonly hasModules: boolean
   readonly addsModules: boolean
   readonly trialMs: number
@@ -101,6 +105,8 @@ export interface Findings {
   readonly replacedClasses?: { removed: string[]; added: string[] } | undefined
   /** Why this node cannot run `push.before`. */
   readonly beforeProblem?: string | undefined
+  /** See `placeOfBefore`. */
+  readonly beforePlace?: BeforePlace | undefined
   /** The names of the secret variables that `push.before` does not get. */
   readonly withheldVariables?: readonly string[]
   /** Whether the release has `push.check`. */

@@ -50,6 +50,9 @@ export class Shop {
   readonly spare: number
   readonly admins: Readonly<Record<string, number>>
 
+  /** Further variables of the members. */
+  env: Record<string, string> = {}
+
   private constructor(fleet: Fleet, [web, spare, ...ports]: number[]) {
     this.fleet = fleet
     this.web = web!
@@ -66,8 +69,9 @@ nodes:
     fleet.setUp('a', { 'cluster.yaml': cluster })
   }
 
-  static async open(t: ConstructorParameters<typeof Fleet>[0]): Promise<Shop> {
+  static async open(t: ConstructorParameters<typeof Fleet>[0], env = {}): Promise<Shop> {
     const shop = new Shop(new Fleet(t), await freePorts(10))
+    shop.env = env
     await Promise.all(['f1', 'n1', 'n2'].map((id) => shop.start(id)))
     return shop
   }
@@ -82,7 +86,7 @@ nodes:
   }
 
   start(id: string): Promise<void> {
-    return this.fleet.start('a', id, this.admins[id]!, { SHOP_COLOR: 'red' })
+    return this.fleet.start('a', id, this.admins[id]!, { SHOP_COLOR: 'red', ...this.env })
   }
 
   configure(settings: Record<string, unknown>): void {
