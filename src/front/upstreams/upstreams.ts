@@ -345,7 +345,8 @@ export class Upstreams {
   takeWork(ids: readonly string[], onClosing: (id: string) => void): Record<string, CopyWork> {
     const work: Record<string, CopyWork> = {}
     for (const { copy } of [...this.#copies.servers.values()].flat()) {
-      if (!ids.includes(copy.id)) continue
+      // A renamed command has its copy under both names.
+      if (!ids.includes(copy.id) || copy.id in work) continue
       const use = this.#uses.get(copy.id)!
       if (copy.isClosing) {
         use.dismissAll()
