@@ -167,7 +167,8 @@ t.test('a sampler draws a few of many, and reports work that hangs', async (t) =
 })
 
 t.test('a report fits into a datagram, and a malformed one is dropped', async (t) => {
-  const { timesMs: _, usualMs: __, ...figures } = windowOf((worker) => 2 ** worker).figures
+  const { rounds, units, typicalMs } = windowOf((worker) => 2 ** worker).figures
+  const figures = { rounds, units, typicalMs }
   const many = Array.from({ length: 30 }, (_, hash) => [hash, figures] as const)
   const text = encodeReport({ figures: many, why: 'x'.repeat(5_000) })
   t.ok(Buffer.byteLength(text) <= REPORT_BYTES_MAX)
