@@ -26,8 +26,8 @@ export const SAME_SITE = { strict: 'Strict', lax: 'Lax', none: 'None' } as const
 export const OWN_HEADERS =
   /^(connection|content-length|transfer-encoding|keep-alive|upgrade|http2-settings|trailer|te|aries-.*)$/i
 
-/** Headers in which proxies and CDNs name their client, and which frameworks and libraries believe. */
-export const CLIENT_ADDRESS_NAMES = [
+/** Headers that frameworks and libraries believe to come from a proxy or CDN. Most name its client. */
+export const PROXY_CLAIM_NAMES = [
   'cf-connecting-ip',
   'cf-connecting-ipv6',
   'cf-pseudo-ipv4',
@@ -50,6 +50,11 @@ export const CLIENT_ADDRESS_NAMES = [
   'x-original-forwarded-for',
   'x-real-ip',
   'x-vercel-forwarded-for',
+  // Frameworks take them for the path, which the guards of routes have not seen.
+  'x-original-url',
+  'x-rewrite-url',
+  // CGI makes it the variable `HTTP_PROXY`, to which programs send their own requests.
+  'proxy',
 ]
 
 /** For responses with a cookie of the front: some caches would give it to other clients. */

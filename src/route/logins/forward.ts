@@ -1,5 +1,5 @@
 import type { z } from 'zod'
-import { CLIENT_ADDRESS_NAMES, COOKIE_OF_ONE } from '../headers.ts'
+import { COOKIE_OF_ONE, PROXY_CLAIM_NAMES } from '../headers.ts'
 import type { HttpClient, Values } from '../option.ts'
 import type { RequestHead } from '../request.ts'
 import type { Verdict } from '../step.ts'
@@ -73,7 +73,7 @@ function questionHeaders(head: RequestHead): string[] {
     const name = sent.replaceAll('_', '-').toLowerCase()
     if (NOT_ASKED.test(name)) return false
     // The service may believe such a header, so it gets one only from a trusted proxy, as targets do.
-    return !CLIENT_ADDRESS_NAMES.includes(name) || head.passedHeaders.some(([one]) => one === sent)
+    return !PROXY_CLAIM_NAMES.includes(name) || head.passedHeaders.some(([one]) => one === sent)
   })
   return [
     ...own.flat(),

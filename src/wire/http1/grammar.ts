@@ -1,5 +1,5 @@
 /** HTTP/1 limits that are not configurable. */
-import { CLIENT_ADDRESS_NAMES } from '../../route/headers.ts'
+import { PROXY_CLAIM_NAMES } from '../../route/headers.ts'
 
 /** Longest request target, in bytes: the largest value of `front.uriBytesMax`. */
 export const TARGET_BYTES_MAX = 65_536
@@ -65,7 +65,7 @@ export const EXPECT = 8
 export const ARIES = 9
 export const ARIES_OWNER = 10
 export const ARIES_FAULT = 11
-/** `Forwarded`, `X-Forwarded-…` and `CLIENT_ADDRESS_NAMES`: claims that the client makes about itself. */
+/** `Forwarded`, `X-Forwarded-…` and `PROXY_CLAIM_NAMES`: claims that the client makes about itself. */
 export const FORWARDED = 12
 const MAX_FORWARDS = 13
 export const ARIES_NODE = 14
@@ -104,7 +104,7 @@ export const NAMES: readonly (readonly [string, number])[] = [
   ['aries-called', ARIES_CALLED],
   ['aries-wait', ARIES_WAIT],
   ['forwarded', FORWARDED],
-  ...CLIENT_ADDRESS_NAMES.map((name) => [name, FORWARDED] as const),
+  ...PROXY_CLAIM_NAMES.map((name) => [name, FORWARDED] as const),
   ['max-forwards', MAX_FORWARDS],
 ]
 

@@ -17,15 +17,18 @@ backends: { ${names.map((name) => `${name}: { command: node, ${backends[name]} }
   return checkServed(t, folders, served, nodes)
 }
 
-function checkServed(t: Test, folders: string, served: string, nodes = [1, 2]): Promise<Outcome> {
+function checkServed(t: Test, folders: string, served: string, nodes?: number[]): Promise<Outcome> {
+  return checkFile(t, `push: { linkedFolders: [${folders}] }\n${served}`, nodes)
+}
+
+function checkFile(t: Test, settings: string, nodes = [1, 2]): Promise<Outcome> {
   const config = {
     'api.mjs': 'export default () => new Response()',
     'app.mjs': "import { Worker } from 'aries'; export default class extends Worker { fetch() {} }",
-    'aries.yaml': `push: { linkedFolders: [${folders}] }
+    'aries.yaml': `${settings}
 key: a key of more than sixteen characters
 store: postgres://aries@127.0.0.1:1/aries
 listeners: [{ http: 127.0.0.1:1 }]
-${served}
 `,
     'cluster.yaml': `cluster: shop
 epoch: 1
@@ -56,6 +59,11 @@ t.test('caches need neither one node nor `stop-first`', async (t) => {
   const { stdout } = await check(t, folders, { pinned: 'pin: n1', web: '' })
   t.match(stdout, /pinned has .* with start-first/)
   t.match(stdout, /web has .* with start-first/)
+})
+
+t.test('a shared folder may have copies on several machines', async (t) => {
+  const push = 'push: { linkedFolders: [{ path: media, kind: shared }] }'
+  t.match(await checkFile(t, `${push}\nroutes: [{ path: /*, command: node }]`), { code: 0 })
 })
 
 t.test('copies on several machines are refused for each folder without a kind', async (t) => {

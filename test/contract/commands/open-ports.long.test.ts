@@ -47,7 +47,13 @@ function start(id: string, machine = 'a'): Promise<void> {
 }
 
 /** The program answers with its version and its port. */
-function write(version: string, address: string, route: object, listeners: object[] = []): void {
+function write(
+  version: string,
+  address: string,
+  route: object,
+  listeners: object[] = [],
+  raw: object = {},
+): void {
   const config = withHeuristics('none', {
     key: `\${ARIES_CLUSTER_KEY}`,
     gossip: { preset: 'lan' },
@@ -56,7 +62,7 @@ function write(version: string, address: string, route: object, listeners: objec
     pool: { threads: 1 },
     listeners: [{ http: `${host}:${WEB}` }, ...listeners],
     routes: [{ path: '/*', command: 'node server.cjs', ...route }],
-    ...(listeners.length > 0 && { backends: { raw: { command: 'node server.cjs' } } }),
+    ...(listeners.length > 0 && { backends: { raw: { command: 'node server.cjs', ...raw } } }),
   })
   fleet.write({
     'config/aries.yaml': stringify(config),
@@ -121,7 +127,8 @@ await t.test('a program without a guard may be open, until a push adds a guard',
 })
 
 await t.test('`behindFirewall` leaves the port to the owner', async (t) => {
-  write('v4', '::', { ...GUARDED, behindFirewall: true })
+  const listener = { tcp: `${host}:8081`, backend: 'raw', ...GUARDED }
+  write('v4', '::', { ...GUARDED, behindFirewall: true }, [listener], { behindFirewall: true })
   await fleet.push()
   t.notOk(await warns())
 })
@@ -145,7 +152,7 @@ let closedRelease: string
 await t.test('the firewall closes the port, also after all other rules are flushed', async (t) => {
   await once(firewall.listen(join(run, 'aries-firewall.sock')), 'listening')
   write('v5', '::', GUARDED)
-  closedRelease = await fleet.push()
+  closedRelease = await fleet.push('--yes')
   t.match(await serving(), { version: 'v5' })
   execFileSync(nsenter, [...onMachine, 'nft', 'flush', 'ruleset'])
   t.notOk(await isReached())

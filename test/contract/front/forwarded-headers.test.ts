@@ -53,7 +53,15 @@ t.test('a request gets an id, or keeps that of a trusted proxy', async (t) => {
 })
 
 t.test('only a trusted proxy may name the client in `X-Real-IP` and its kind', async (t) => {
-  const names = ['X-Real-IP', 'True-Client-IP', 'CF-Connecting-IP', 'Client-IP', 'X-Client-IP']
+  const names = [
+    'X-Real-IP',
+    'True-Client-IP',
+    'CF-Connecting-IP',
+    'Client-IP',
+    'X-Client-IP',
+    'X-Original-URL',
+    'Proxy',
+  ]
   const lines = [...names, 'X_Real_IP'].map((name) => `${name}: 10.0.0.9`)
   for (const [settings, passed] of [
     [{}, []],
