@@ -3,7 +3,6 @@
 import { Socket } from 'node:net'
 import { inspect } from 'node:util'
 import { dieWithParent, entryUrl, PARENT } from '../base/child-process.ts'
-import { giveValues } from '../base/environment-file.ts'
 import { collectAtRest } from '../base/garbage.ts'
 import { reportLimitsTo } from '../base/limits.ts'
 import type { Logger } from '../base/log.ts'
@@ -51,7 +50,6 @@ let rehearsal: (() => Promise<void>) | undefined
 
 async function start(setup: HostSetup): Promise<void> {
   log = childLog('host', setup)
-  giveValues({ PGPASSWORD: setup.storePassword })
   try {
     const beside = entryUrl('host/blocked-thread.ts')
     const refusal = async (): Promise<string> => 'the worker is already open on this node'

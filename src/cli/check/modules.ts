@@ -7,7 +7,7 @@ import { environmentForCode } from '../../config/environment.ts'
 import type { Project } from '../../config/project.ts'
 import { type Bundle, loadPlatform } from '../../config/project-platform.ts'
 import type { Config } from '../../config/schema.ts'
-import { type Secrets, withoutSecrets } from '../../config/secret-variables.ts'
+import { withoutKey } from '../../config/secret-variables.ts'
 import type { Problems } from '../../config/text/problems.ts'
 import { storeBundle } from '../../host/authors/code-image.ts'
 
@@ -31,12 +31,12 @@ export interface LoadResult {
 
 /** Loads each module as a node would. Adds the reason to `problems` if the project cannot be bundled. */
 export async function loadModules(
-  config: Pick<Config, 'classes' | 'tasks' | 'project' | 'host'> & Secrets,
+  config: Pick<Config, 'classes' | 'tasks' | 'project' | 'host' | 'keys' | 'codeStart'>,
   problems: Problems,
   loadMsMax = LOAD_MS_MAX,
 ): Promise<LoadResult[]> {
   const { classes, tasks, project, host, codeStart } = config
-  const env = withoutSecrets(environmentForCode({ nodeEnv: codeStart?.nodeEnv }), config)
+  const env = withoutKey(environmentForCode({ nodeEnv: codeStart?.nodeEnv }), config.keys)
   const image = openTemporary()
   try {
     const bundle = project && (await bundleInto(image, project, problems))

@@ -140,6 +140,4 @@ export type AssetList = readonly {
 export interface CodeStart {
   readonly cwd?: string | undefined
   readonly nodeEnv?: string | undefined
-  /** The release is stored data of 0.7.0 to 0.9.0. Its code may use the variables of the store, and nobody can edit it. */
-  readonly keepsStoreLogin?: true
 }

@@ -52,8 +52,6 @@ export interface HostSetup extends ChildSetup {
   readonly host: number
   /** Absolute: `sqlite:/…/aries.db` or `postgres://…`. */
   readonly store: string
-  /** `PGPASSWORD` of the node, which the code of authors must not find in `process.env`. */
-  readonly storePassword?: string | undefined
   /** Most connections to a database server, unless its URL sets them. */
   readonly storeConnections?: number
   readonly classes: readonly (readonly [name: string, config: ClassConfig])[]

@@ -195,7 +195,7 @@ export class Child<Methods> {
       cwd: codeStart?.cwd,
       execPath: runningNode(),
       serialization: 'advanced',
-      env: { ...(this.#environment?.(env, codeStart) ?? env), ...own.env },
+      env: { ...(this.#environment?.(env) ?? env), ...own.env },
       detached: this.#init.detached ?? false,
       execArgv: [...(this.#init.execArgv ?? []), ...devFlags, ...own.execArgv],
       stdio: ['ignore', 'inherit', 'inherit', 'ipc', ...inherited],

@@ -2,10 +2,9 @@ import type { MemberCredentials, Tokens } from '../../base/keys.ts'
 import type { Logger } from '../../base/log.ts'
 import { heapMbByDefault, memoryBytesMax } from '../../base/resources.ts'
 import { VERSION } from '../../base/version.ts'
-import { environmentForCode } from '../../config/environment.ts'
 import type { Project } from '../../config/project.ts'
 import type { Config, NodeEntry } from '../../config/schema.ts'
-import { withoutSecrets } from '../../config/secret-variables.ts'
+import { withoutKey } from '../../config/secret-variables.ts'
 import { bindOf, portsOf } from '../../config/text/places.ts'
 import type { MemberMeta } from '../../gossip/types.ts'
 import { announcedPorts } from '../../wire/keys/host-ports.ts'
@@ -84,11 +83,10 @@ export class Children {
       logLevel: log.level,
       version: VERSION,
     }
-    const environment: StartDeps['environment'] = (env, codeStart = {}) => {
+    const environment: StartDeps['environment'] = (env) => {
       const locale = started.locale ?? (config().project ? 'cloudflare' : 'system')
-      const secretVariables = [started, config()].flatMap((each) => each.secretVariables ?? [])
       return {
-        ...withoutSecrets(env, { ...config(), secretVariables, codeStart }),
+        ...withoutKey(env, [...started.keys, ...config().keys]),
         ...(locale === 'cloudflare' && PROJECT_LOCALE),
       }
     }
@@ -134,7 +132,6 @@ export class Children {
           host,
           incarnation: incarnation(),
           store: this.#store,
-          storePassword: environmentForCode()['PGPASSWORD'],
           storeConnections: storeConnectionsOf(max),
           classes: [...releases.classesOf(generation, config())],
           limits: config().host,

@@ -3,7 +3,6 @@ import { openTemporary } from '../../base/files.ts'
 import type { Logger } from '../../base/log.ts'
 import type { World } from '../../base/world.ts'
 import type { Project } from '../../config/project.ts'
-import type { CodeStart } from '../../config/schema/push.ts'
 import { CodeImage, storeBundle } from '../../host/authors/code-image.ts'
 import type { SlowTurns } from '../../wire/slow-turns.ts'
 import type { Tally } from '../../wire/trial.ts'
@@ -15,10 +14,7 @@ export interface StartDeps {
   readonly log: Logger
   readonly world: World
   /** The variables of a process, from those of the node. */
-  readonly environment?: (
-    env: NodeJS.ProcessEnv,
-    codeStart: CodeStart | undefined,
-  ) => NodeJS.ProcessEnv
+  readonly environment?: (env: NodeJS.ProcessEnv) => NodeJS.ProcessEnv
   /** Counts responses that a process has cut, or that end with it. `why` completes "were cut, because". */
   readonly onCut?: (count: number, why: string) => void
   /** Gets what the processes of a generation have counted. */

@@ -233,12 +233,11 @@ async function storeProblemOf({ store: url }: Config, log: Logger): Promise<stri
 async function checkModules(config: Config, { folder, release }: Check): Promise<string[]> {
   const { addOnProblem } = await folder.summaryOf(release)
   if (addOnProblem) refuse(addOnProblem)
-  const { file, host, classes, tasks, project, keys, store, secretVariables, codeStart } = config
+  const { file, host, classes, tasks, project, keys, codeStart } = config
   // The command has run the build.
   const input = { file, host, classes, tasks, project: project && { ...project, build: undefined } }
-  const secrets = { keys, store, secretVariables, codeStart }
   const entry = entryUrl('cli/check/modules-process.ts')
-  const child = startProcess(entry, [], serialize({ ...input, ...secrets }), codeStart ?? {})
+  const child = startProcess(entry, [], serialize({ ...input, keys, codeStart }), codeStart ?? {})
   return [...(project?.warnings ?? []), ...(await resultOf<string[]>(child))]
 }
 

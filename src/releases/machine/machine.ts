@@ -199,7 +199,7 @@ export async function loadRelease(
     ...(hasLostDirectory && { hasLostDirectory }),
     release,
     codeRelease: release,
-    codeStart: { cwd: root, nodeEnv, ...(!summary.worksInRelease && { keepsStoreLogin: true }) },
+    codeStart: { cwd: root, nodeEnv },
     pushedFiles: {
       root,
       links: linkedFolders.map((path) => join(root, path)),

@@ -1,5 +1,4 @@
 /** The variables that the code of authors gets from its node. */
-import { cpSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import t from 'tap'
 import { stringify } from 'yaml'
@@ -28,7 +27,7 @@ const ENV = {
   NODE_ENV: '',
 }
 const SEEN = '{"NODE_ENV":"production","COLOR":"red"}'
-const NAMES = "['NODE_ENV', 'COLOR', 'ARIES_CLUSTER_KEY', 'OLD_KEY', 'PGPASSWORD', 'STORE']"
+const NAMES = "['NODE_ENV', 'COLOR', 'ARIES_CLUSTER_KEY', 'OLD_KEY']"
 /** A child process inherits all that its parent has. */
 const PRELUDE = `import { execFileSync } from 'node:child_process'
 const seen = () => JSON.stringify(JSON.parse(execFileSync(process.execPath, ['-p', 'JSON.stringify(process.env)'])), ${NAMES})
@@ -47,6 +46,7 @@ function setUp(store: string): void {
     jobs: { folders: ['./jobs'], environment: ['COLOR'] },
     routes: [
       { path: '/task', task: './task.mjs' },
+      { path: '/login', task: './login.mjs' },
       { path: '/worker/:key', worker: './desk.mjs' },
       { path: '/command', command: 'node server.mjs' },
     ],
@@ -60,6 +60,7 @@ fronts: [{ id: f1, host: 127.0.0.1, gossip: ${ports[0]}, admin: ${frontAdmin} }]
 nodes: [{ id: n1, host: 127.0.0.1, gossip: ${ports[1]}, admin: ${nodeAdmin}, data: ${ports[2]} }]
 `,
     'task.mjs': `${PRELUDE}export default () => new Response(seen())`,
+    'login.mjs': 'export default () => new Response(process.env.PGPASSWORD)',
     'desk.mjs': `${PRELUDE}import { Worker } from 'aries'
 export default class extends Worker {
   fetch() {
@@ -76,14 +77,14 @@ createServer((_, response) => response.end([NODE_ENV, ARIES_CLUSTER_KEY, PGPASSW
 
 const cwd = join(fleet.root, 'a/etc')
 
-await t.test('the check of modules hides a variable with the URL of the store', async (t) => {
+await t.test('the check of modules hides the key', async (t) => {
   setUp(`\${STORE}`)
   const { PGPASSWORD: _, ...env } = { ...ENV, STORE: postgres.url }
   const { code, stderr } = await aries(['check'], { cwd, env })
   t.equal(code, 0, stderr)
 })
 
-await t.test('code has NODE_ENV, and neither the key nor the password of the store', async (t) => {
+await t.test('code has NODE_ENV, and not the key', async (t) => {
   setUp(postgres.url.replace(`:${password}@`, '@'))
   await Promise.all([
     fleet.start('a', 'f1', frontAdmin, ENV),
@@ -91,30 +92,8 @@ await t.test('code has NODE_ENV, and neither the key nor the password of the sto
   ])
   await until('the task responds', () => isOk(web, '/task'), PATIENCE_MS)
   t.equal(await get(web, '/task'), SEEN)
-  t.equal(await get(web, '/worker/a'), SEEN, 'the host has logged in at the store')
+  t.equal(await get(web, '/worker/a'), SEEN)
+  t.equal(await get(web, '/login'), password, 'a task can log in to the database of the store')
   t.equal(await get(web, '/command'), 'production')
   t.match(await aries(['run', 'job.mjs'], { cwd, env: ENV }), { code: 0, stdout: SEEN })
 })
-
-await t.test(
-  'a release that 0.9.0 has stored keeps the password, until the next push',
-  async (t) => {
-    await fleet.cutPower()
-    cpSync(cwd, fleet.project, { recursive: true })
-    const task = `export default () => new Response(JSON.stringify(process.env, ${NAMES}))`
-    fleet.write({ 'task.mjs': task })
-    fleet.setUp('b', { 'cluster.yaml': readFileSync(join(cwd, 'cluster.yaml'), 'utf8') })
-    const startNode = (): Promise<void> => fleet.start('b', 'n1', nodeAdmin, ENV)
-    await Promise.all([fleet.start('b', 'f1', frontAdmin, ENV), startNode()])
-    const file = fleet.pathOn('b', 'releases', `${await fleet.push()}.summary`)
-    t.equal(await get(web, '/task'), SEEN)
-    const { worksInRelease: _, ...summary } = JSON.parse(readFileSync(file, 'utf8'))
-    writeFileSync(file, JSON.stringify(summary))
-    await startNode()
-    await until('the task responds', () => isOk(web, '/task'), PATIENCE_MS)
-    t.same(JSON.parse(await get(web, '/task')), { ...JSON.parse(SEEN), PGPASSWORD: password })
-    fleet.write({ 'task.mjs': `${task}\n` })
-    await fleet.push()
-    t.equal(await get(web, '/task'), SEEN)
-  },
-)
