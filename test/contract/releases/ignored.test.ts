@@ -68,7 +68,7 @@ t.test('packages travel, and so does what the configuration names', async (t) =>
   - { path: /b/*, files: ../.next/static, auth: { basic: { file: ./users } } }
   - { path: /c/*, task: ../built/tasks/a.js }
   - { path: /d/*, files: ../public }
-  - { path: /*, command: npm run serve -- dist/main.js --login=gcp.json }`),
+  - { path: /*, command: npm run serve -- dist/main.js 2>/dev/stderr --login=gcp.json }`),
     '.gitignore':
       'node_modules\nsite/*\n.next\nusers\nbuilt\ndist\nrun\ngcp.json\npublic/*\n!index.html\n!.gitkeep',
     '.venv/.gitignore': '*',
