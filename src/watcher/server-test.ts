@@ -9,6 +9,8 @@ import { HARMLESS_WRITES, LATE_MS, type TestResult } from './plan.ts'
 /** The server is asked at this pace while no link is suspect, while that harms no write, and after a failure. */
 const IDLE_GAP_MS = 1_000
 const LATE_WINDOW_MS = 10_000
+/** A broken connection would otherwise look like a stuck write for many minutes after its link has healed. */
+const TIMEOUT_MS = 10_000
 /** It needs more than one packet to the primary, to the standby and back. */
 const TEXT = 'x'.repeat(2_000)
 /** A message in the write-ahead log is committed like a row, but needs no table and no right. */
@@ -16,6 +18,9 @@ const TEST = `SELECT writes, $1::text AS echo,
     CASE WHEN $1 <> '' AND writes THEN pg_logical_emit_message(true, 'aries-watcher', $1::text) END,
     (pg_last_wal_receive_lsn() - '0/0')::float8 AS received, (pg_last_wal_replay_lsn() - '0/0')::float8 AS replayed
   FROM (SELECT NOT current_setting('transaction_read_only')::boolean AS writes) AS settings`
+/** A commit that waits for the standby outlives its connection, and takes one of the server's. */
+const END_EARLIER = `SELECT pg_terminate_backend(pid) FROM pg_stat_activity
+  WHERE usename = current_user AND wait_event = 'SyncRep'`
 
 interface Answer {
   readonly writes: boolean
@@ -52,7 +57,8 @@ export class ServerTest {
       },
       max: 1,
       idleTimeoutMillis: 0,
-      connectionTimeoutMillis: 10_000,
+      connectionTimeoutMillis: TIMEOUT_MS,
+      query_timeout: TIMEOUT_MS,
       keepAlive: true,
       keepAliveInitialDelayMillis: 5_000,
     }).on('error', () => {})
@@ -96,6 +102,7 @@ export class ServerTest {
     this.#isRunning = true
     this.#startMs = performance.now()
     try {
+      if (this.#failure !== undefined) await this.#pool.query(END_EARLIER)
       const answer = (await this.#pool.query<Answer>(TEST, [text])).rows[0]!
       // A promotion waits for the replay, which a query on the standby can hold up for half a minute.
       this.#isReplaying = (answer.replayed ?? -1) >= (this.#answer?.received ?? Infinity)
