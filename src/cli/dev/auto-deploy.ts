@@ -1,4 +1,5 @@
 /** `aries dev` deploys changed code automatically and reports the result. */
+import { statSync } from 'node:fs'
 import { isDeepStrictEqual } from 'node:util'
 import { count } from '../../admin/text.ts'
 import { toAriesError } from '../../base/errors.ts'
@@ -6,6 +7,8 @@ import type { Config } from '../../config/schema.ts'
 import { formatFile } from '../../config/text/problems.ts'
 import { remark } from '../terminal/output.ts'
 import { CodeWatch } from './code-watch.ts'
+import { CommandSources } from './command-sources.ts'
+import { OwnWrites } from './own-writes.ts'
 import type { ProjectBuild } from './project-build.ts'
 
 interface AdminMember {
@@ -20,7 +23,12 @@ export class AutoDeploy {
   readonly #member: AdminMember
   readonly #watch: CodeWatch
   readonly #build: ProjectBuild
+  readonly #ownWrites = new OwnWrites()
+  /** Changed files that have to rest before they count. */
+  readonly #resting = new Map<string, NodeJS.Timeout>()
+  readonly #looping = new Set<string>()
   #config: Config | undefined
+  #commands: CommandSources | undefined
   /** Files that changed since the last deploy started. */
   #pending = new Set<string>()
   /** Changes wait for the running deploy, and at first for `start`. */
@@ -32,7 +40,7 @@ export class AutoDeploy {
     this.#member = member
     this.#build = build
     this.#watch = new CodeWatch((files) => {
-      for (const file of files) this.#pending.add(file)
+      for (const file of files) this.#onChange(file)
       void this.#run()
     })
   }
@@ -41,11 +49,17 @@ export class AutoDeploy {
   set(config: Config): Promise<void> {
     const before = this.#config
     this.#config = config
+    this.#commands = CommandSources.of(config)
     if (before && config.project && !isDeepStrictEqual(before.project, config.project)) {
       this.#pending.add(config.project.file)
       void this.#run()
     }
     return this.#follow(config)
+  }
+
+  /** The first copies of the commands have started or failed. */
+  haveStarted(): void {
+    this.#ownWrites.ready(Date.now())
   }
 
   /** The cluster is ready. Deploys what has changed since the first `set`. */
@@ -59,6 +73,26 @@ export class AutoDeploy {
     this.#watch.close()
   }
 
+  #onChange(file: string): void {
+    clearTimeout(this.#resting.get(file))
+    const mayBeOwn = this.#config?.commands?.size && !this.#watch.isImported(file)
+    const isBuilt = this.#commands?.isBuilt(file) === true
+    const verdict = mayBeOwn ? this.#ownWrites.judge(file, changeTimeOf(file), isBuilt) : 0
+    if (verdict === 0) this.#pending.add(file)
+    else if (typeof verdict === 'number') {
+      const deploy = (): void => {
+        this.#pending.add(file)
+        void this.#run()
+      }
+      this.#resting.set(file, setTimeout(deploy, verdict).unref())
+    } else if (verdict === 'looping' && !this.#looping.has(file)) {
+      this.#looping.add(file)
+      this.#print(
+        `${formatFile(file)} changes after each restart, so such changes do not count; if the program writes it, list it in .gitignore`,
+      )
+    }
+  }
+
   /** Runs one deploy at a time. Later changes are deployed after it. */
   async #run(): Promise<void> {
     if (this.#running) return
@@ -70,11 +104,13 @@ export class AutoDeploy {
       const more = files.length > 1 ? ` and ${files.length - 1} more` : ''
       this.#print(`${files[0]}${more} changed, deploying`)
       let hasFailed = true
+      this.#ownWrites.restarting(changed, Date.now())
       try {
         hasFailed = (await this.#isBuilt(changed)) && !(await this.#deploy())
       } catch (error) {
         if (!this.#closed) this.#print(`not deployed: ${toAriesError(error).message}`)
       }
+      this.#ownWrites.ready(Date.now())
       // Saving a file again repeats a failed deploy, for example after `npm install`. A build command would repeat it
       // endlessly, because it may write watched files.
       this.#watch.countsEverySave = hasFailed && !this.#config?.project?.build
@@ -84,10 +120,11 @@ export class AutoDeploy {
 
   #follow(config: Config): Promise<void> {
     const { project } = config
-    if (!project) return this.#watch.set(config)
+    const commands = this.#commands
+    if (!project) return this.#watch.set(config, { files: [], folders: [], commands })
     const { main } = project.bundle
     const files = [...this.#build.sources, ...(main ? [main] : [])]
-    return this.#watch.set(config, { files, folders: project.build?.watched ?? [] })
+    return this.#watch.set(config, { files, folders: project.build?.watched ?? [], commands })
   }
 
   /** Builds the project, if there is one. Returns whether the nodes have to load changed code. */
@@ -124,5 +161,14 @@ export class AutoDeploy {
       this.#print(reportLines(failed)[0] ?? `deployed on ${count(reports.length, 'node')}`)
       return failed.length === 0
     })
+  }
+}
+
+/** A file that is moved into place keeps its `mtime`, which may be old. */
+function changeTimeOf(file: string): number {
+  try {
+    return statSync(file).ctimeMs
+  } catch {
+    return Date.now()
   }
 }

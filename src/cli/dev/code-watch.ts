@@ -1,6 +1,6 @@
 /**
  * Detects changed code in the folders of the configured modules, their relative imports and the packages of the
- * workspace. Events of the file system only trigger a check: a change counts when the content differs.
+ * workspace, and among the sources of commands. Events of the file system only trigger a check: a change counts when the content differs.
  */
 import { hash } from 'node:crypto'
 import { type FSWatcher, realpathSync, statSync, watch } from 'node:fs'
@@ -10,6 +10,7 @@ import { basename, dirname, extname, join, resolve } from 'node:path'
 import { isSystemFile } from '../../base/text.ts'
 import { isProjectFile } from '../../config/project.ts'
 import type { Config } from '../../config/schema.ts'
+import type { CommandSources } from './command-sources.ts'
 
 /** A specifier with a relative path. A false match only costs reading one more file. */
 const RELATIVE = /\b(?:from|import|require)\s*\(?\s*(['"])(\.{1,2}\/[^'"\n]+)\1/g
@@ -64,6 +65,8 @@ function linkedFolder(name: string, importer: string): string | undefined {
 
 /** Long enough for an editor to save several files. */
 const DEBOUNCE_MS = 200
+/** A file that is written all the time must not hide the others. */
+const DEBOUNCE_MS_MAX = 2_000
 /** macOS may report no event for a folder that is replaced, nor for a file that is saved while a watcher starts. */
 const POLL_MS = 1_000
 const CODE = new Set(['.ts', '.mts', '.cts', '.js', '.mjs', '.cjs', '.sql'])
@@ -84,6 +87,7 @@ export interface ProjectSources {
   readonly files: readonly string[]
   /** Every file in these folders and their subfolders is a source. */
   readonly folders: readonly string[]
+  readonly commands?: CommandSources | undefined
 }
 
 export class CodeWatch {
@@ -98,10 +102,13 @@ export class CodeWatch {
   #whole: readonly string[] = []
   /** All folders with sources. Folders of imported files may not exist yet. */
   #folders: ReadonlySet<string> = new Set()
+  /** The folders that have only sources of commands. */
+  #ofCommands: ReadonlySet<string> = new Set()
   /** Live watchers by folder. */
   readonly #watchers = new Map<string, FSWatcher>()
   #files: ReadonlyMap<string, SavedFile> = new Map()
   #debounce: NodeJS.Timeout | undefined
+  #checkDueMs = Number.POSITIVE_INFINITY
   #poll: NodeJS.Timeout | undefined
   /** Serializes the checks of the files. */
   #checks: Promise<void> = Promise.resolve()
@@ -121,6 +128,10 @@ export class CodeWatch {
     this.#modules = [...own, ...this.#project.files]
     this.#checks = this.#checks.then(() => this.#follow())
     return this.#checks
+  }
+
+  isImported(file: string): boolean {
+    return this.#imported.has(file)
   }
 
   /** Discards changes up to now. */
@@ -157,7 +168,9 @@ export class CodeWatch {
   async #watchFolders(): Promise<void> {
     const named = Array.from(this.#imported, (file) => dirname(file))
     const below = await Promise.all(this.#whole.map(withSubfolders))
-    this.#folders = new Set([...named, ...below.flat()].filter(isInWorkspace))
+    const ofModules = new Set([...named, ...below.flat()].filter(isInWorkspace))
+    this.#ofCommands = new Set(await this.#project.commands?.findFolders()).difference(ofModules)
+    this.#folders = ofModules.union(this.#ofCommands)
     if (this.#closed) return
     const existing = new Set(Array.from(this.#folders, nearestFolder))
     for (const folder of this.#watchers.keys()) if (!existing.has(folder)) this.#unwatch(folder)
@@ -194,8 +207,10 @@ export class CodeWatch {
   }
 
   #isSource(file: string): boolean {
-    const { files, folders } = this.#project
+    const { files, folders, commands } = this.#project
     if (isProjectFile(file) || isSystemFile(file)) return false
+    if (commands?.has(file)) return true
+    if (this.#ofCommands.has(dirname(file))) return false
     const isBelow = (folder: string): boolean => file.startsWith(`${folder}/`)
     if (CODE.has(extname(file)) || this.#imported.has(file)) return true
     return files.includes(file) || folders.some(isBelow)
@@ -224,9 +239,13 @@ export class CodeWatch {
 
   #scheduleCheck(): void {
     clearTimeout(this.#debounce)
-    this.#debounce = setTimeout(() => {
+    this.#checkDueMs = Math.min(this.#checkDueMs, performance.now() + DEBOUNCE_MS_MAX)
+    const check = (): void => {
+      this.#checkDueMs = Number.POSITIVE_INFINITY
       this.#checks = this.#checks.then(() => this.#check())
-    }, DEBOUNCE_MS)
+    }
+    const leftMs = Math.max(0, this.#checkDueMs - performance.now())
+    this.#debounce = setTimeout(check, Math.min(DEBOUNCE_MS, leftMs))
     this.#debounce.unref()
   }
 

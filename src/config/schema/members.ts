@@ -125,9 +125,15 @@ export const devSchema = z
       .describe(
         'Upstreams that `aries dev` starts if nothing listens at their address: small demo servers that echo the request. It does not start your own servers.',
       ),
+    restartCommands: z
+      .boolean()
+      .default(true)
+      .describe(
+        'Whether `aries dev` restarts the commands when you save a source file. `false`: for a program that reloads itself, such as `next dev`.',
+      ),
   })
   .prefault({})
-  .describe('What `aries dev` starts in addition to the members.')
+  .describe('Settings of `aries dev`.')
 
 export const TRIAL_MS_DEFAULT = 30_000
 

@@ -10,6 +10,7 @@ import { isAlive } from '../../helpers/exit.ts'
 import { AS_MACOS } from '../../helpers/platform.ts'
 import { freePorts } from '../../helpers/ports.ts'
 import { until } from '../../helpers/until.ts'
+import { writeFiles } from '../../helpers/write-files.ts'
 import { get } from '../releases/fleet.ts'
 
 const LISTENER = 'listeners: [{ http: 127.0.0.1:18080 }]\n'
@@ -42,13 +43,16 @@ await t.test('`aries dev` runs one copy of what `aries init` names, also on macO
 
   writeFileSync(join(cwd, 'start.sh'), 'node server.cjs')
   await says('n1  the shop is open')
+  await says('deployed on 2 nodes')
   let pid = ''
   const isServed = async (): Promise<boolean> => {
     pid = await get(free[0]!, '/')
     return pid !== '503'
   }
   await until('the copy serves', isServed, DEV_TIMEOUT_MS)
-  t.match((await aries(['ps'], { cwd })).stdout, /^COMMAND.*\nweb +n1 +ready .*\n$/)
+  const hasOneCopy = async (): Promise<boolean> =>
+    /^COMMAND.*\nweb +n1 +ready .*\n$/.test((await aries(['ps'], { cwd })).stdout)
+  await until('only that copy is left', hasOneCopy, DEV_TIMEOUT_MS)
 
   t.equal((await aries(['deploy', '--trial', '0'], { cwd })).code, 0)
   const next = await get(free[0]!, '/')
@@ -56,6 +60,54 @@ await t.test('`aries dev` runs one copy of what `aries init` names, also on macO
   dev.process.kill('SIGINT')
   await dev.ended
   await until('no copy is left', () => ![pid, next].map(Number).some(isAlive))
+})
+
+await t.test('a saved source file restarts the command, and its own files do not', async (t) => {
+  const cwd = t.testdir({
+    '.gitignore': 'views/\n',
+    lib: { 'text.py': 'one' },
+    'server.cjs': `const fs = require('node:fs')
+const write = (name) => {
+  fs.mkdirSync(require('node:path').dirname(name), { recursive: true })
+  fs.writeFileSync(name, String(Math.random()))
+}
+const text = fs.readFileSync('lib/text.py')
+for (const name of ['generated.js', 'dist/' + process.pid + '.js']) write(name)
+const data = ['app.log', 'app.db', 'lib/state.json', '__pycache__/a.py', '.next/a.js', 'views/a.php']
+setInterval(() => data.forEach(write), 50)
+require('node:http').createServer((_, response) => response.end(text)).listen(process.env.PORT)`,
+  })
+  const [web, ...ports] = await freePorts(6)
+  const configure = (more = ''): void =>
+    void writeFiles(cwd, {
+      'config/aries.yaml': `listeners: [{ http: 127.0.0.1:${web} }]
+routes: [{ path: /*, command: node server.cjs }]
+${more}`,
+    })
+  configure()
+  writeFiles(cwd, {
+    'config/cluster.yaml': `cluster: shop
+epoch: 1
+fronts: [{ id: f1, host: 127.0.0.1, gossip: ${ports[0]}, admin: ${ports[1]} }]
+nodes: [{ id: n1, host: 127.0.0.1, gossip: ${ports[2]}, admin: ${ports[3]}, data: ${ports[4]} }]
+`,
+  })
+  const dev = startDev(t, join(cwd, 'config/aries.yaml'), cwd)
+  await untilReady(dev)
+  const save = (text: string): void => writeFileSync(join(cwd, 'lib/text.py'), text)
+  const lines = (pattern: RegExp): string[] => dev.stderr.match(pattern) ?? []
+  for (const [i, text] of ['two', 'three'].entries()) {
+    save(text)
+    await until('it is deployed', () => lines(/deployed on/g).length > i, DEV_TIMEOUT_MS)
+    t.equal(await get(web!, '/'), text)
+  }
+  configure('dev: { restartCommands: false }\n')
+  await until('it is reloaded', () => dev.stderr.includes('were reloaded'), DEV_TIMEOUT_MS)
+  save('four')
+  t.equal(await get(web!, '/'), 'three')
+  t.equal((await aries(['deploy'], { cwd })).code, 0)
+  t.equal(await get(web!, '/'), 'four')
+  t.same(lines(/\S.* changed, deploying/g), Array(2).fill('lib/text.py changed, deploying'))
 })
 
 await t.test('`aries init` suggests a start script, unless that starts Aries', async (t) => {
