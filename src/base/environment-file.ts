@@ -1,8 +1,8 @@
-/** The syntax of `EnvironmentFile=` in systemd.exec(5). Both read the same file, and must get the same values. */
+/** The syntax of `EnvironmentFile=` in systemd.exec(5). Both read the same file, and must get the same values. Only Aries reads `export` lines. */
 import { readFileSync } from 'node:fs'
 import { cleanValue, decodeText } from './text.ts'
 
-const NAME = /^[A-Za-z_]\w*$/
+const NAME = /^(?:export[ \t]+)?([A-Za-z_]\w*)\s*$/
 /** Several of these may follow each other. A quote that is never closed is text: with systemd, it swallows all later lines. */
 const QUOTED = /[ \t]*(?:'([^']*)'|"((?:\\.|[^"\\])*)")/gs
 /** The rest of the line. Quotes have no meaning in it, and a backslash at its end continues it. */
@@ -17,10 +17,16 @@ export function valuesIn(text: string): Record<string, string> {
   const values: Record<string, string> = {}
   for (const { groups } of text.matchAll(ENTRY)) {
     const { name = '', quoted, plain = '' } = groups!
-    if (quoted === undefined || !NAME.test(name.trimEnd())) continue
-    values[name.trimEnd()] = withoutQuotes(quoted) + withoutEscapes(plain)
+    const [, variable] = NAME.exec(name) ?? []
+    if (quoted === undefined || variable === undefined) continue
+    values[variable] = withoutQuotes(quoted) + withoutEscapes(plain)
   }
   return values
+}
+
+/** Whether the variable is set as in a script. systemd drops such a line. */
+export function hasExportLine(text: string, name: string): boolean {
+  return new RegExp(`^[ \\t]*export[ \\t]+${name}[ \\t]*=`, 'm').test(text)
 }
 
 /** In double quotes, a backslash stays unless a shell would remove it. */

@@ -3,7 +3,12 @@ import { accessSync, constants } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { resolve } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
-import { follow, ENVIRONMENT_FILE as NAME, valuesIn } from '../base/environment-file.ts'
+import {
+  follow,
+  hasExportLine,
+  ENVIRONMENT_FILE as NAME,
+  valuesIn,
+} from '../base/environment-file.ts'
 import { reasonOf } from '../base/files.ts'
 import { cleanValue, decodeText, EncodingError } from '../base/text.ts'
 import { DEV } from './running.ts'
@@ -78,15 +83,17 @@ export async function currentEnvironment(): Promise<Environment> {
   const values = valuesIn(text)
   if (lastValues && !isDeepStrictEqual(values, lastValues)) edits++
   lastValues = values
-  process.env[ORIGINS] ??= JSON.stringify(originsOf(lastValues))
+  process.env[ORIGINS] ??= JSON.stringify(originsOf(lastValues, text))
   const exported = exportedNow()?.values ?? {}
   follow(['PGUSER', 'PGPASSWORD'].filter((name) => name in exported))
   return { ...process.env, ...lastValues }
 }
 
-function originsOf(values: Record<string, string>): Origins {
+function originsOf(values: Record<string, string>, text: string): Origins {
   const { exported = [], kept = [] } = Object.groupBy(Object.keys(values), (name) =>
-    process.env[name] === values[name] ? 'exported' : 'kept',
+    process.env[name] === values[name] || (!(name in process.env) && hasExportLine(text, name))
+      ? 'exported'
+      : 'kept',
   )
   return { exported, kept }
 }
