@@ -9,6 +9,9 @@ import type { ClusterMap, Config } from './schema.ts'
 const KNOWN_CACHES =
   /(?:^|\/)(?:\.next\/cache|\.cache|__pycache__|tmp\/cache|var\/cache|bootstrap\/cache)(?:\/|$)/
 
+/** A link there would hide the build, or let the pages of one release outlive it. */
+const NEXT_BUILD = /(?:^|\/)\.next(?:$|\/(?:server|static)(?:$|\/))/
+
 interface Places {
   readonly nodes: readonly { readonly id: string; readonly host: string }[]
   /** Set if further nodes may join. */
@@ -79,6 +82,10 @@ export function withLinkedFolders(
   folders: readonly LinkedFolder[],
   map: ClusterMap,
 ): Map<string, CommandConfig> {
+  for (const [i, path] of folders.map(linkedPathOf).entries()) {
+    const words = `${path} belongs to the build of Next.js, and a linked folder never travels; link only .next/cache, because Next.js keeps revalidated pages in memory`
+    if (NEXT_BUILD.test(path)) document.addUnlessStored(['push', 'linkedFolders', i], words)
+  }
   return new Map(
     Array.from(commands, ([name, command]) => {
       const { lifecycle, divided } = judgeLinkedFolders(folders, command, map)

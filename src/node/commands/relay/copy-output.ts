@@ -12,7 +12,7 @@ const LAST = { lines: 25, length: 400 }
 const UNWRITABLE =
   /\bE(?:ACCES|ROFS)\b(?!.*:\d+$)|Permission denied|Read-only file system|readonly database|unable to open database/i
 const UNWRITABLE_HINT =
-  'the folder of a release cannot be written; list the folders that the program writes to in `push.linkedFolders`'
+  'the folder of a release cannot be written; list the folders that the program writes to in `push.linkedFolders`, but none with its build: of Next.js, only .next/cache'
 
 type Stream = PrintedLine['stream']
 
