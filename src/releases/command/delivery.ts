@@ -53,14 +53,17 @@ export class Delivery {
     if (packed) remark(`sent ${bytes(this.sentBytes)} to ${count(machines.size, 'machine')}`)
   }
 
-  async #send({ client }: Reached, { folder, manifest, text }: Packed): Promise<void> {
+  async #send({ client }: Reached, { folder, manifest, text, rewritten }: Packed): Promise<void> {
     const { push } = this.#staging
     const { signal } = this.#tools
     const { missing = [] } = await client.read<Offer>(client.stream('offer', push, text))
     if (missing.length === 0) return
     signal.throwIfAborted()
     const entries = missing.map((i) => manifest.entries[i]!)
-    const contents = Readable.from(contentsOf(folder, entries), { objectMode: false, signal })
+    const contents = Readable.from(contentsOf(folder, entries, rewritten), {
+      objectMode: false,
+      signal,
+    })
     await client.read(client.stream('fill', push, contents))
     this.sentBytes += bytesOf(entries)
   }

@@ -7,6 +7,7 @@ import { readTextSync } from '../../base/text.ts'
 import {
   checkLimits,
   type Entry,
+  isInterpreterLink,
   type Manifest,
   nameOf,
   parseManifest,
@@ -16,6 +17,7 @@ import { FOLDER_MARK } from '../shared/project-folder.ts'
 import { isOwn, isWithin, type ProjectSettings } from './project-settings.ts'
 import { KeySearch, secretByName } from './secrets.ts'
 import { SparePackages } from './spare-packages.ts'
+import { isVenvProgram, relocatedScript } from './venv.ts'
 
 export const IGNORE_FILE = '.ariesignore'
 const ALWAYS_LEFT_OUT: readonly (readonly [RegExp, string])[] = [
@@ -37,6 +39,8 @@ export interface Packed {
   readonly manifest: Manifest
   readonly text: Buffer
   readonly leftOut: readonly (readonly [path: string, why: string])[]
+  /** By path: the contents that differ from those in the folder. */
+  readonly rewritten: ReadonlyMap<string, Buffer>
 }
 
 /** `keys`: files that contain a cluster key are left out. Throws `ARIES_E_RELEASE_REFUSED`. */
@@ -50,7 +54,7 @@ export function pack(settings: ProjectSettings, keys: readonly string[]): Packed
   const packages = new SparePackages(folder, settings)
   const walk = new Walk(folder, whyLeftOut, new KeySearch(keys), packages)
   for (const [file, why] of settings.leftOut) if (SECRET.includes(why)) walk.noteSecret(file, why)
-  const { entries, leftOut } = walk.run()
+  const { entries, leftOut, rewritten } = walk.run()
   const config = pathOf(settings.configFile)
   const why = leftOut.find(([path]) => `${config}/`.startsWith(`${path}/`))?.[1]
   if (why) refuse(`${config} would be left out (${why}), but a release needs its configuration`)
@@ -61,7 +65,7 @@ export function pack(settings: ProjectSettings, keys: readonly string[]): Packed
   const paths = { config, ...(hasMap && { map }), ...(linked.length > 0 && { linked }) }
   const text = Buffer.from(JSON.stringify({ ...paths, entries }))
   const release = nameOf(text)
-  return { release, folder, manifest: parseManifest(text, release), text, leftOut }
+  return { release, folder, manifest: parseManifest(text, release), text, leftOut, rewritten }
 }
 
 /** The link to a linked folder needs them, also if the project lacks them. */
@@ -94,6 +98,7 @@ class Walk {
   readonly #secretInodes = new Map<string, string>()
   /** By path, for the project's own files that have several names. */
   readonly #inodes = new Map<string, string>()
+  readonly #rewritten = new Map<string, Buffer>()
   #readsMentions = true
   #bytes = 0
 
@@ -115,7 +120,7 @@ class Walk {
     if (stats.size > 0) this.#secretInodes.set(inodeOf(stats), reason)
   }
 
-  run(): Pick<Packed, 'leftOut'> & { readonly entries: Entry[] } {
+  run(): Pick<Packed, 'leftOut' | 'rewritten'> & { readonly entries: Entry[] } {
     this.#addFolder('')
     this.#addPackages((paths) => this.#packages.needed(paths))
     this.#readsMentions = false
@@ -130,7 +135,7 @@ class Walk {
       if (why !== undefined || gone.has(parent)) gone.add(path)
       return !gone.has(path) && !(kind === 'link' && this.#isSpare(posix.join(parent, content)))
     })
-    return { entries, leftOut: inOrder(this.#leftOut) }
+    return { entries, leftOut: inOrder(this.#leftOut), rewritten: this.#rewritten }
   }
 
   #addPackages(choose: (paths: readonly string[]) => readonly string[]): void {
@@ -164,6 +169,10 @@ class Walk {
         secret ??
         ALWAYS_LEFT_OUT.find(([rule]) => rule.test(path))?.[1]
       if (why !== undefined) this.#leftOut.push([path, why])
+      else if (isMisread(join(this.#folder, path)))
+        refuse(
+          `the name of ${path} is not in UTF-8, but probably in Latin-1; rename it, as with \`convmv -f latin1 -t utf8\`, or list it in ${IGNORE_FILE} with * for each \ufffd`,
+        )
       else if (this.#packages.whySpare(path)) this.#spare.add(path)
       else if (each.isDirectory()) this.#addFolder(path)
       else if (each.isSymbolicLink()) this.#addLink(path)
@@ -179,6 +188,10 @@ class Walk {
       ? fs.realpathSync.native(link)
       : resolve(dirname(link), fs.readlinkSync(link))
     if (!isWithin(this.#folder, target)) {
+      if (isVenvProgram(link) && isInterpreterLink(path, target)) {
+        this.#entries.push([path, 'link', 0, target])
+        return
+      }
       const todo = `copy the files into the project, or list the link in ${IGNORE_FILE}`
       refuse(`the link ${path} leads out of the project, to ${target}; ${todo}`)
     }
@@ -211,12 +224,21 @@ class Walk {
         this.#packages.readFile(path, chunk.length === bytes ? chunk : undefined)
       if (nlink > 1 && isOwn(path))
         this.#inodes.set(path, inodeOf(fs.fstatSync(file, { bigint: true })))
+      const script = mode & 0o100 ? relocatedScript(join(this.#folder, path)) : undefined
+      if (script) this.#rewritten.set(path, script)
+      const content = (script ? createHash('sha256').update(script) : hash).digest('hex')
+      bytes = script?.length ?? bytes
       this.#bytes += bytes
-      this.#entries.push([path, mode & 0o100 ? 'program' : 'file', bytes, hash.digest('hex')])
+      this.#entries.push([path, mode & 0o100 ? 'program' : 'file', bytes, content])
     } finally {
       fs.closeSync(file)
     }
   }
+}
+
+/** Node replaces the bytes of a name that are no UTF-8, and then cannot open the file. */
+function isMisread(file: string): boolean {
+  return file.includes('\ufffd') && !fs.lstatSync(file, { throwIfNoEntry: false })
 }
 
 function inodeOf({ dev, ino }: fs.BigIntStats): string {

@@ -5,7 +5,7 @@ import { pipeline } from 'node:stream/promises'
 import { toAriesError } from '../../base/errors.ts'
 import { contentsOf, isFile, LIMITS, type Manifest, refuse } from '../shared/manifest.ts'
 import { bundledFiles } from './bundled-files.ts'
-import { changedFile, Draft } from './disk.ts'
+import { changedFile, Draft, renewTimes } from './disk.ts'
 import { deleteReleases, readJson } from './room.ts'
 
 /** A larger file is not searched for the names of assets. */
@@ -59,11 +59,12 @@ async function work(): Promise<object> {
     if (job === 'verify') return { path: changedFile(folder, release) }
     if (job === 'assets') return { assets: await assets() }
     if (job === 'fill') await draft.fill(input())
+    else if (job === 'renew') renewTimes(folder, release, oldReleases[0]!)
     else if (job === 'discard') draft.discard()
     else deleteReleases(folder, releases)
     return {}
   } catch (thrown) {
-    if (job !== 'delete' && job !== 'verify' && job !== 'assets') draft.discard()
+    if (!['delete', 'verify', 'assets', 'renew'].includes(job!)) draft.discard()
     const { code } = thrown as NodeJS.ErrnoException
     const isFull = code === 'ENOSPC' || code === 'EDQUOT'
     const error = isFull ? new Error(`the disk of ${folder} is full`) : thrown

@@ -10,6 +10,7 @@ import { dirname, join } from 'node:path'
 import {
   codeHashOf,
   type Entry,
+  interpretersOf,
   isFile,
   linksOf,
   type Manifest,
@@ -24,6 +25,8 @@ import { makeRoom, objectOf, readJson, remove, unless } from './room.ts'
 export interface Summary extends Omit<Manifest, 'entries'> {
   readonly codeHash: string
   readonly addOnProblem?: string | undefined
+  /** The interpreters that its virtual environments of Python link to. */
+  readonly interpreters?: readonly string[]
   /** Absent if the release was pushed to 0.7.0 to 0.9.0, where its configuration has chosen the working directory. */
   readonly worksInRelease?: boolean
 }
@@ -153,10 +156,12 @@ export class Draft {
       const first = isFile(entry) ? firsts.get(this.#objectOf(entry)) : undefined
       if (first && first !== entry) share(inDraft(first), inDraft(entry))
     }
+    const interpreters = interpretersOf(entries)
     const summary: Summary = {
       ...paths,
       codeHash: codeHashOf(manifest),
       addOnProblem: addOnProblem(this.#draft, entries),
+      ...(interpreters.length > 0 && { interpreters }),
       ...(worksInRelease && { worksInRelease }),
     }
     fs.writeFileSync(`${this.#draft}.summary`, JSON.stringify(summary))
@@ -260,6 +265,23 @@ class ArrivingFile {
 export function changedFile(folder: string, release: string): string | undefined {
   const path = join(folder, release)
   return firstChanged(path, readJson<Manifest>(`${path}.manifest`))?.[0]
+}
+
+/**
+ * Makes each file of the release newer than the other content that `before` has at its path. A content keeps the time of its
+ * first arrival, so after a rollback, `If-Modified-Since` would confirm the file that was taken back.
+ */
+export function renewTimes(folder: string, release: string, before: string): void {
+  const [root, oldRoot] = [join(folder, release), join(folder, before)]
+  const filesOf = (path: string) => readJson<Manifest>(`${path}.manifest`).entries.filter(isFile)
+  const secondOf = (path: string): number => Math.floor(fs.statSync(path).mtimeMs / 1_000)
+  const old = new Map(filesOf(oldRoot).map(([path, , , content]) => [path, content]))
+  for (const [path, , , content] of filesOf(root)) {
+    if (old.get(path) === content) continue
+    const oldS = secondOf(old.has(path) ? join(oldRoot, path) : `${oldRoot}.manifest`)
+    const timeS = Math.max(Date.now() / 1_000, oldS + 1)
+    if (secondOf(join(root, path)) <= oldS) fs.utimesSync(join(root, path), timeS, timeS)
+  }
 }
 
 function firstChanged(root: string, manifest: Manifest): Entry | undefined {

@@ -176,6 +176,12 @@ export class ReleaseFolder {
     return (await resultOf<{ path?: string }>(child)).path
   }
 
+  /** See `renewTimes` in `disk.ts`. Without `before`, that is the release which the member has accepted last. */
+  async renewTimes(release: string, before?: string): Promise<void> {
+    const other = before ?? (await readlink(this.current))
+    if (other !== release) await resultOf(this.#start('renew', [release, other], Buffer.alloc(0)))
+  }
+
   async releases(): Promise<string[]> {
     return (await readdir(this.path)).filter((name) => RELEASE_NAME.test(name))
   }

@@ -15,6 +15,7 @@ export const LIMITS = {
 
 export const RELEASE_NAME = /^[\da-f]{16}$/
 const CHUNK_BYTES = 1024 ** 2
+const PYTHON = /^(?:python|pypy)[\d.]*t?$/
 
 /** `content` is the SHA-256 of a file, or the target of a link. A folder stands before what it contains. */
 export type Entry = readonly [
@@ -70,6 +71,19 @@ export function linksOf({ linked = [] }: Manifest): Entry[] {
   return linked.map((path) => [path, 'link', 0, '../'.repeat(path.split('/').length + 1) + path])
 }
 
+/** A virtual environment of Python links to an interpreter of the machine. No other link of a project may leave it. */
+export function isInterpreterLink(path: string, target: string): boolean {
+  const isPlain = posix.isAbsolute(target) && !target.includes('\0')
+  return isPlain && /(?:^|\/)bin\/[^/]+$/.test(path) && PYTHON.test(posix.basename(target))
+}
+
+export function interpretersOf(entries: readonly Entry[]): string[] {
+  const links = entries.filter(
+    ([path, kind, , to]) => kind === 'link' && isInterpreterLink(path, to),
+  )
+  return [...new Set(links.map(([, , , target]) => target))]
+}
+
 export function checkLimits(entries: number, bytes: number): void {
   const todo = 'list what the machines do not need in .ariesignore'
   if (entries > LIMITS.entries)
@@ -107,7 +121,8 @@ export function parseManifest(text: Buffer, name: string): Manifest {
         `the path ${path.slice(0, 200)}… is longer than ${LIMITS.pathBytes} bytes; shorten it, or list it in .ariesignore`,
       )
     if (kinds.has(path)) refuse(`the release is damaged: ${path} is listed twice`)
-    if (kind === 'link' && !links.includes(entry) && !staysWithin(parent, content))
+    const mayLeave = links.includes(entry) || isInterpreterLink(path, content)
+    if (kind === 'link' && !mayLeave && !staysWithin(parent, content))
       refuse(
         `the symbolic link ${path} leads out of the release; replace it with a copy of its target`,
       )
@@ -150,10 +165,20 @@ export function changesOf(before: Manifest, after: Manifest): FileChanges {
 }
 
 /** The contents of the files one after another. The receiver has the manifest, so they need no frames. */
-export function* contentsOf(folder: string, entries: readonly Entry[]): Generator<Buffer> {
+export function* contentsOf(
+  folder: string,
+  entries: readonly Entry[],
+  rewritten?: ReadonlyMap<string, Buffer>,
+): Generator<Buffer> {
   let chunk = Buffer.allocUnsafe(CHUNK_BYTES)
   let filled = 0
   for (const [path, , bytes] of entries) {
+    const content = rewritten?.get(path)
+    if (content) {
+      yield Buffer.concat([chunk.subarray(0, filled), content])
+      filled = 0
+      continue
+    }
     const file = openSync(join(folder, path), 'r')
     try {
       for (let left = bytes; left > 0;) {

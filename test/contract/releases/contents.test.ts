@@ -1,4 +1,6 @@
-import { linkSync, mkdirSync, symlinkSync } from 'node:fs'
+import { execFileSync } from 'node:child_process'
+import { linkSync, mkdirSync, mkdtempSync, symlinkSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import t, { type Test } from 'tap'
 import { aries } from '../../helpers/aries.ts'
@@ -210,4 +212,16 @@ t.test('all packages travel with a `push.before`, which may start any of them', 
     ...manifests({ typescript: { bin: { tsc: 'bin/tsc' } } }),
   })
   t.same(await packagesOf(folder), ['typescript'])
+})
+
+t.test('a name in Latin-1 is refused with its cause, and can be left out', async (t) => {
+  const cwd = writeFiles(mkdtempSync(join(tmpdir(), 'aries-latin-')), CONFIG)
+  // The cleanup of tap cannot delete such a file.
+  t.teardown(() => void execFileSync('rm', ['-r', cwd]))
+  writeFileSync(Buffer.concat([Buffer.from(`${cwd}/`), Buffer.from('caf\u00e9.txt', 'latin1')]), '')
+  const options = { cwd, env: { ARIES_CLUSTER_KEY: KEY } }
+  const { stderr } = await aries(['push', '--dry-run', '--admin', '127.0.0.1:1'], options)
+  t.match(stderr, /the name of caf.\.txt is not in UTF-8/)
+  writeFiles(cwd, { '.ariesignore': 'caf*.txt' })
+  t.same(await filesOf(cwd), ['.ariesignore', 'config/aries.yaml'])
 })
