@@ -18,6 +18,8 @@ export interface ClusterMember {
   readonly adminPort: number
   /** Host of its admin port, when that is not `host`. */
   readonly adminHost?: string
+  /** host:port of its admin API in the cluster file, if that is not the present one. */
+  readonly nextAdmin?: string
   readonly cordoned: boolean
   readonly draining: boolean
   /** Absent: it is well. `evidence` is null until the member has told it to the one that was asked. */

@@ -7,6 +7,7 @@ import { realWorld } from '../base/world.ts'
 import { DEV } from '../config/running.ts'
 import type { Config } from '../config/schema.ts'
 import { virtualAddressesOf } from '../config/virtual-addresses.ts'
+import { placesOf } from '../gossip/member-table.ts'
 import { isSeen } from '../gossip/quorum.ts'
 import type { KnownMember, Membership } from '../gossip/types.ts'
 import { machineCost, scaleOf, speedOf } from '../placement/cost.ts'
@@ -24,6 +25,7 @@ import {
   type ResultOf,
 } from './operations.ts'
 import type { LogQuery } from './queries.ts'
+import { adminAddressOf } from './text.ts'
 
 /** Nodes that do not answer within this time are left out of gathered results. */
 const GATHER_TIMEOUT_MS = 2_000
@@ -128,6 +130,12 @@ export class ClusterView {
     const alive = members.filter((m) => m.role === 'node' && m.state === 'alive')
     const scale = scaleOf(alive.flatMap((m) => m.load ?? []))
     const virtualAddresses = virtualAddressesOf(config.map).map(({ address }) => address)
+    const declared = new Map(placesOf(config.map).map((place) => [place.id, place]))
+    const nextAdminOf = (m: KnownMember): Pick<ClusterMember, 'nextAdmin'> => {
+      const place = declared.get(m.id) ?? m
+      const nextAdmin = adminAddressOf(m.announced ? { ...place, host: m.host } : place)
+      return nextAdmin === adminAddressOf(m) ? {} : { nextAdmin }
+    }
     return {
       cluster: config.map.cluster,
       mapEpoch: config.map.epoch,
@@ -141,6 +149,7 @@ export class ClusterView {
           dataPort: m.dataPort,
           adminPort: m.adminPort,
           ...(m.adminHost === undefined ? {} : { adminHost: m.adminHost }),
+          ...nextAdminOf(m),
           cordoned: m.meta.cordoned,
           draining: m.meta.draining,
           ...this.#sicknessOf(m),

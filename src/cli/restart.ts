@@ -27,6 +27,7 @@ const FRONT_TIMEOUT_MS = 30_000
 const NODE_POLL_MS = 100
 /** From the restart request until the node is ready again. */
 const NODE_TIMEOUT_MS = 60_000
+const COPIES_ARE_STARTING = 'the copies of its commands are starting'
 
 /** Resolves with the pid of the new process when it is ready. Throws `ARIES_E_NOT_REPLACED`. */
 export function restartFront(front: ClusterMember): Promise<number> {
@@ -138,6 +139,7 @@ async function* restartAll(
   cancelSignal: AbortSignal,
 ): AsyncGenerator<RestartReport> {
   const cluster = await client.call('cluster')
+  client.follow(cluster.members)
   const fronts = frontsAmong(cluster, named)
   const sharing = sharingFronts(cluster)
   const nodes = named.filter((id) => !fronts.has(id))
@@ -324,13 +326,14 @@ class NodeRestart {
         this.#commands = (await this.#status())?.copies?.map(({ command }) => command) ?? []
       } else ({ moved, waited } = await this.#drain(before))
       for (const name of new Set(this.#commands)) remark(downText(name, `${id} restarts`))
+      const requestedMs = performance.now()
       await this.#requestRestart(before)
       await withProgress(
         async () => {
           const status = await this.#status()
           return waitText(status) ?? delayText(status) ?? `${id} is restarting`
         },
-        () => this.#waitUntilReady(before),
+        () => this.#waitUntilReady(before, requestedMs),
       )
     } catch (error) {
       failure = toAriesError(error).message
@@ -436,7 +439,7 @@ class NodeRestart {
   }
 
   /** Resolves when the node is back and ready. Drains or cordons it again if an operator had done so before. */
-  async #waitUntilReady(before: ClusterMember): Promise<void> {
+  async #waitUntilReady(before: ClusterMember, requestedMs: number): Promise<void> {
     const id = this.#id
     let untilMs = performance.now() + NODE_TIMEOUT_MS
     while (performance.now() < untilMs) {
@@ -445,13 +448,18 @@ class NodeRestart {
       const now = await this.#member().catch(() => undefined)
       if (now?.state !== 'alive') continue
       if (now.incarnation <= before.incarnation) {
+        const elapsedMs = performance.now() - requestedMs
+        const own = await this.#status()
         // A node that could not be drained serves until its responses have ended.
-        if (waitText(await this.#status())) untilMs = performance.now() + NODE_TIMEOUT_MS
-        continue
+        if (waitText(own)) untilMs = performance.now() + NODE_TIMEOUT_MS
+        // Another store counts the incarnations anew.
+        if (now.incarnation === 0 || own === undefined || own.uptimeMs >= elapsedMs) continue
       }
       if (before.draining) await this.#client.call('drain', { id })
       else if (before.cordoned) await this.#client.call('cordon', { id })
       const status = await this.#status()
+      // Each copy has its own `startTimeoutMs`, and other commands and workers may serve meanwhile.
+      if (status?.notes.includes(COPIES_ARE_STARTING)) untilMs = performance.now() + NODE_TIMEOUT_MS
       if (!before.draining && !status?.ready) continue
       if (status) remarkOnVersion(status)
       return

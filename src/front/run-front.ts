@@ -520,7 +520,9 @@ class RunningFront implements Running {
     const addresses = await this.#addresses?.pause()
     this.#addresses = undefined
     await this.#admin.finish(ADMIN_GRACE_MS)
-    await this.#member.gossip.stop()
+    const { entry, gossip, moving } = this.#member
+    // The others listen to the new address only when the old one is given up.
+    await (moving.some(({ id }) => id === entry.id) ? gossip.leave() : gossip.stop())
     return addresses
   }
 

@@ -46,6 +46,8 @@ export interface GossipInit {
   readonly joining?: NodeEntry | undefined
   readonly own?: OwnAddress | undefined
   readonly boot?: number
+  /** See `HeldMap`. */
+  readonly leaving?: readonly Place[]
 }
 
 /** Large enough for a burst from the whole cluster while the event loop is busy. */
@@ -132,6 +134,7 @@ export class Gossip implements GossipDriver {
     const joining = init.joining && place
     const endpointInit = { selfId, map, keys, times, boot, nowMs, joining, own: init.own }
     this.#endpoint = new Endpoint({ random }, endpointInit)
+    if (init.leaving?.length) this.#endpoint.setMap(map, nowMs, init.leaving)
     this.#updateAddresses()
   }
 

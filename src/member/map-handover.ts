@@ -10,13 +10,16 @@ const HANDOVER_MS = 60_000
 /** How long a silent member is tried at one of its two addresses before the other one. */
 const ADDRESS_TIMEOUT_MS = 10_000
 
-function placeOf(member: KnownMember): Place {
+/** One life of a member, at the address where it was seen. */
+export type Sighting = Place & Pick<KnownMember, 'boot' | 'joined' | 'announced'>
+
+function placeOf(member: Place): Place {
   const { id, role, host, bind, adminHost, gossipPort, dataPort, adminPort } = member
   const others = { ...(bind && { bind }), ...(adminHost && { adminHost }) }
   return { id, role, host, ...others, gossipPort, dataPort, adminPort }
 }
 
-type GossipMap = Pick<GossipDriver, 'setMap' | 'member' | 'members' | 'onChange'>
+type GossipMap = Pick<GossipDriver, 'selfId' | 'setMap' | 'member' | 'members' | 'onChange'>
 
 /**
  * Hands a changed map to gossip in two steps. A node that the new map removes drains first, and the
@@ -24,7 +27,8 @@ type GossipMap = Pick<GossipDriver, 'setMap' | 'member' | 'members' | 'onChange'
  * So it stays known until it has left. The same holds for nodes that joined, when the new map no
  * longer allows joining.
  *
- * A member whose address changes in the map listens on its old address until it restarts.
+ * A member whose address changes in the map listens on its old address until it restarts. A member that restarts
+ * before it learns that address from its own predecessor.
  */
 export class MapHandover {
   readonly #gossip: GossipMap
@@ -33,12 +37,16 @@ export class MapHandover {
   #map: ClusterMap
   #declared: ReadonlyMap<string, Place> = new Map()
   /** The members as they were when the map changed. */
-  #leaving: readonly KnownMember[] = []
+  #leaving: readonly Sighting[] = []
   #timeout: TimerHandle | undefined
   #switchTimer: TimerHandle | undefined
   #triesOldAddress = false
 
-  constructor(deps: { gossip: GossipMap; world: World }, init: { map: ClusterMap }) {
+  /** `seen`: the members that the process before this one has reached. */
+  constructor(
+    deps: { gossip: GossipMap; world: World },
+    init: { map: ClusterMap; seen?: readonly Sighting[] | undefined },
+  ) {
     this.#gossip = deps.gossip
     this.#world = deps.world
     this.#map = init.map
@@ -49,17 +57,28 @@ export class MapHandover {
       // Deferred: gossip is still notifying other listeners of this change.
       if (changesReach || this.#hasLeft(leaving, member)) queueMicrotask(() => this.#apply())
     })
+    this.#declared = declaredIn(init.map)
+    this.#leaving = (init.seen ?? []).filter(
+      (member) => member.id !== this.#gossip.selfId && this.#isElsewhere(member),
+    )
+    this.#triesOldAddress = this.#leaving.length > 0
+    if (this.#triesOldAddress) this.#apply()
+  }
+
+  /** The members that get another address with their next start, at their present one. */
+  get moving(): Sighting[] {
+    return this.#leaving
+      .filter((member) => this.#isElsewhere(member))
+      .map((member) => ({ ...placeOf(member), boot: member.boot }))
   }
 
   set(map: ClusterMap): void {
     this.#map = map
-    this.#declared = new Map(placesOf(map).map((declared) => [declared.id, declared]))
+    this.#declared = declaredIn(map)
     const present = this.#gossip.members().filter(isPresent)
     const known = new Map([...this.#leaving, ...present].map((member) => [member.id, member]))
     this.#leaving = [...known.values()].filter((member) => {
-      const declared = this.#declared.get(member.id)
-      if (declared)
-        return !isSame(member.announced ? { ...declared, host: member.host } : declared, member)
+      if (this.#declared.has(member.id)) return this.#isElsewhere(member)
       return member.role === 'node' && !(member.joined && map.join)
     })
     this.#timeout?.cancel()
@@ -76,8 +95,14 @@ export class MapHandover {
     this.#stopListening()
   }
 
+  #isElsewhere(member: Sighting): boolean {
+    const declared = this.#declared.get(member.id)
+    if (!declared) return false
+    return !isSame(member.announced ? { ...declared, host: member.host } : declared, member)
+  }
+
   #apply(): void {
-    const current = (before: KnownMember): KnownMember | undefined => this.#gossip.member(before.id)
+    const current = (before: Sighting): KnownMember | undefined => this.#gossip.member(before.id)
     this.#leaving = this.#leaving.filter((before) => !this.#hasLeft(before, current(before)))
     const present = this.#leaving.filter((before) => isPresent(current(before)))
     const isOneMissing = present.length < this.#leaving.length
@@ -92,10 +117,15 @@ export class MapHandover {
     })
   }
 
-  #hasLeft(before: KnownMember, current: KnownMember | undefined): boolean {
+  #hasLeft(before: Sighting, current: KnownMember | undefined): boolean {
     if (current === undefined || current.state === 'left') return true
-    return this.#declared.has(current.id) ? current.boot !== before.boot : !isPresent(current)
+    if (!this.#declared.has(current.id)) return !isPresent(current)
+    return current.boot !== 0 && current.boot !== before.boot
   }
+}
+
+function declaredIn(map: ClusterMap): Map<string, Place> {
+  return new Map(placesOf(map).map((declared) => [declared.id, declared]))
 }
 
 function isPresent(member: KnownMember | undefined): boolean {

@@ -14,7 +14,7 @@ import type { ClusterKeys } from '../wire/keys/cluster-keys.ts'
 import { Peers } from '../wire/peers.ts'
 import type { NodeStatusInfo } from '../wire/rpc.ts'
 import { Joiner } from './joiner.ts'
-import { MapHandover } from './map-handover.ts'
+import { MapHandover, type Sighting } from './map-handover.ts'
 import { ReachedLimits } from './reached-limits.ts'
 import { ReleaseDifferences } from './release-differences.ts'
 import type { ReleaseFollower, StopPhase } from './release-follower.ts'
@@ -92,7 +92,13 @@ export class Member<Driver extends GossipDriver = GossipDriver> {
   /** Nothing runs yet. `joining`: the addresses of a member that the map does not declare. */
   constructor(
     deps: { gossip: Driver; clusterKeys?: ClusterKeys; log: Logger; world: World },
-    init: { role: Role; config: Config; entry: FrontEntry; joining?: NodeEntry | undefined },
+    init: {
+      role: Role
+      config: Config
+      entry: FrontEntry
+      joining?: NodeEntry | undefined
+      seen?: readonly Sighting[] | undefined
+    },
   ) {
     const { gossip, clusterKeys, log, world } = deps
     const { config, entry, joining } = init
@@ -117,7 +123,7 @@ export class Member<Driver extends GossipDriver = GossipDriver> {
       { gossip, log: log.child({ component: 'sickness' }), world },
       { id: entry.id, role: init.role, host: entry.host, setting: () => this.config.sickMembers },
     )
-    this.#map = new MapHandover({ gossip, world }, { map })
+    this.#map = new MapHandover({ gossip, world }, { map, seen: init.seen })
     this.joiner = joining && new Joiner({ peers, gossip, log, world }, { map, entry: joining })
     this.keyRing = new KeyRing(
       {
@@ -129,6 +135,11 @@ export class Member<Driver extends GossipDriver = GossipDriver> {
       },
       { id: entry.id, config },
     )
+  }
+
+  /** See `MapHandover.moving`. This member may be among them. */
+  get moving(): Sighting[] {
+    return this.#map.moving
   }
 
   get uptimeMs(): number {

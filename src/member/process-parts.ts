@@ -19,14 +19,25 @@ import type { OwnEntry } from '../config/own-entry.ts'
 import type { RunOptions } from '../config/running.ts'
 import type { Config, FrontEntry } from '../config/schema.ts'
 import { Gossip } from '../gossip/gossip.ts'
+import { isSeen } from '../gossip/quorum.ts'
 import { ThreadedGossip } from '../gossip/thread/threaded-gossip.ts'
 import type { KnownMember } from '../gossip/types.ts'
 import { ClusterKeys } from '../wire/keys/cluster-keys.ts'
 import type { NodeStatusInfo } from '../wire/rpc.ts'
+import type { Sighting } from './map-handover.ts'
 import { Member, type Role } from './member.ts'
 import type { ReleaseFollower, ServingMember } from './release-follower.ts'
 
 export type ProcessMember = Member<Gossip | ThreadedGossip> & { readonly clusterKeys: ClusterKeys }
+
+/** Carries `Member.moving` through the restart of a node. */
+const MOVING = 'ARIES_MOVING_MEMBERS'
+/** So many fit into a variable. */
+const MOVING_MAX = 200
+
+export function passOnMoving({ moving }: ProcessMember): void {
+  if (moving.length > 0) process.env[MOVING] = JSON.stringify(moving.slice(0, MOVING_MAX))
+}
 
 /**
  * Resolves when the member has the cluster key, or needs none. After that, `inherit` may give the members that a
@@ -51,7 +62,12 @@ export async function createMember(
   // A thread keeps gossip going while the main loop is late. It costs 10 MB, and a fifth of the CPU of a start.
   const gossip = isDev && !known ? new Gossip(deps, init) : new ThreadedGossip(deps, init)
   if (known && gossip instanceof ThreadedGossip) gossip.seed(known)
-  const member = new Member({ ...deps, gossip, clusterKeys }, { role, config, entry, joining })
+  const seen = known?.filter(isSeen) ?? (JSON.parse(process.env[MOVING] ?? '[]') as Sighting[])
+  delete process.env[MOVING]
+  const member = new Member(
+    { ...deps, gossip, clusterKeys },
+    { role, config, entry, joining, seen },
+  )
   member.releases = releases
   reportLimitsTo((counted) => member.limits.add(counted))
   return member as ProcessMember

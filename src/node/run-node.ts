@@ -7,7 +7,12 @@ import { DEV_CODE, RESTART, type Running, type RunOptions } from '../config/runn
 import type { Config, NodeEntry } from '../config/schema.ts'
 import { storeAtStart, storeWarnings } from '../config/store.ts'
 import { adminBindOf } from '../config/text/places.ts'
-import { createAdminServer, createMember, type ProcessMember } from '../member/process-parts.ts'
+import {
+  createAdminServer,
+  createMember,
+  type ProcessMember,
+  passOnMoving,
+} from '../member/process-parts.ts'
 import { openStore } from '../store/drivers/open.ts'
 import type { Store } from '../store/store.ts'
 import { NODE_METRICS } from './metrics.ts'
@@ -139,7 +144,10 @@ class RunningNode implements Running {
       const planned = reason !== 'cluster-stops' && reason !== MUST_END
       if (planned) await this.#node.prepareStop()
       await this.#node.stop(planned)
-      if (end === RESTART) process.env[CUT_RESPONSES] = String(this.#node.cutResponses)
+      if (end === RESTART) {
+        process.env[CUT_RESPONSES] = String(this.#node.cutResponses)
+        passOnMoving(this.#member)
+      }
       await this.#admin.stop()
     }
     this.#stopped.resolve(end)

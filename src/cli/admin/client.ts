@@ -94,7 +94,9 @@ const ANSWER_BYTES_MAX = 512 * 1024 * 1024
 export class AdminClient implements AdminCalls {
   /** The members whose part a response has lacked. */
   readonly missing = new Set<string>()
-  readonly #address: string
+  #address: string
+  /** Where to ask when nothing listens at `#address`. */
+  #others: readonly string[] = []
   readonly #keys: KeySource
   readonly #agent: Agent
   /** For files, which are streamed and therefore unlimited. */
@@ -119,6 +121,12 @@ export class AdminClient implements AdminCalls {
     this.#member = member
     this.#agent = agentFor(this.#keys, ANSWER_BYTES_MAX, connectMs)
     this.#fileAgent = agentFor(this.#keys, Number.MAX_SAFE_INTEGER, connectMs)
+  }
+
+  /** Lets the client follow these members to the addresses that a restart gives them. */
+  follow(members: readonly ClusterMember[]): this {
+    this.#others = members.flatMap(({ nextAdmin }) => nextAdmin ?? [])
+    return this
   }
 
   /** A change has no time limit. */
@@ -180,7 +188,10 @@ export class AdminClient implements AdminCalls {
     return response
   }
 
-  async #request({ isFile = false, ...request }: AdminRequest): Promise<Dispatcher.ResponseData> {
+  async #request(
+    { isFile = false, ...request }: AdminRequest,
+    [address, ...others] = [...new Set([this.#address, ...this.#others])],
+  ): Promise<Dispatcher.ResponseData> {
     const token = this.#isKeyRefused ? '' : this.#token
     try {
       const headers = {
@@ -189,13 +200,15 @@ export class AdminClient implements AdminCalls {
         ...(this.#member !== undefined && { [HEADER.member]: this.#member }),
       }
       const agent = isFile ? this.#fileAgent : this.#agent
-      return await agent.request({
-        origin: `http://${this.#address}`,
-        ...request,
-        headers,
-      })
+      const response = await agent.request({ origin: `http://${address}`, ...request, headers })
+      if (address !== this.#address) this.#others = [...this.#others, this.#address]
+      this.#address = address!
+      return response
     } catch (error) {
-      const hasNoKey = (error as NodeJS.ErrnoException).code?.startsWith('ERR_SSL_')
+      const { code } = error as NodeJS.ErrnoException
+      if (code === 'ECONNREFUSED' && others.length > 0 && !(request.body instanceof Readable))
+        return this.#request({ isFile, ...request }, others)
+      const hasNoKey = code?.startsWith('ERR_SSL_')
       if (!token || !hasNoKey || !isLocal(this.#address) || request.body instanceof Readable)
         return this.#unreachable(error as Error)
       this.#isKeyRefused = true
@@ -299,7 +312,7 @@ export function withMember<T>(
   ask: (client: AdminClient) => Promise<T>,
   keys?: KeySource,
 ): Promise<T> {
-  return using(new AdminClient(adminAddressOf(member), keys, member.id), ask)
+  return using(new AdminClient(adminAddressOf(member), keys, member.id).follow([member]), ask)
 }
 
 async function using<T>(client: AdminClient, ask: (client: AdminClient) => Promise<T>): Promise<T> {

@@ -119,6 +119,7 @@ export class ThreadedGossip implements GossipDriver {
   readonly #view: MemberView
   readonly #listeners = new Set<(change: MemberChange) => void>()
   #map: ClusterMap
+  #leaving: readonly Place[] = []
   #keys: readonly string[]
   #thread: Port<GossipMethods> | undefined
   #exited: Promise<void> = Promise.resolve()
@@ -178,7 +179,7 @@ export class ThreadedGossip implements GossipDriver {
     const boot = nextBoot(this.#world.clock)
     this.#boot = boot
     const setup: ThreadSetup = {
-      gossip: { ...this.#init, map: this.#map, keys: this.#keys, boot },
+      gossip: { ...this.#init, map: this.#map, leaving: this.#leaving, keys: this.#keys, boot },
       meta,
       load,
       log: { identity: { role, id }, level: this.#log.level },
@@ -244,6 +245,7 @@ export class ThreadedGossip implements GossipDriver {
   setMap(map: ClusterMap, leaving: readonly Place[] = []): void {
     checkCluster(map, this.#map.cluster)
     this.#map = map
+    this.#leaving = leaving
     this.#thread?.tell('map', { map, leaving })
   }
 
