@@ -238,6 +238,18 @@ groups:
           description: >-
             Its workers open again with their committed state, and their clients have to reconnect.
             The log of the node has the reason.
+      - alert: AriesCommandKeepsCrashing
+        expr: increase(aries_node_copy_restarts_total[10m]) > 2.5
+        labels: { severity: warning }
+        annotations:
+          summary: "The command {{ $labels.command }} keeps crashing on node {{ $labels.id }}"
+          description: "Each crash may fail the requests of that copy. `aries ps` shows the last end, and `aries logs` the output."
+      - alert: AriesCommandHung
+        expr: increase(aries_node_copy_hangs_total[10m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "A copy of the command {{ $labels.command }} has hung on node {{ $labels.id }}"
+          description: It answered nothing for longer than `responseTimeoutMs`, and was replaced.
       - alert: AriesTurnsFail
         expr: sum by (job, kind) (increase(aries_node_failed_turns_total{kind=~"message|session|alarm"}[10m])) > 10
         for: 5m

@@ -79,13 +79,14 @@ export class Backends {
 
   /** The backend of a route that has a command itself. */
   ofCommand(route: Extract<WrittenRoute, { command: unknown }>, path: KeyPath): Backend {
-    const { command, env, capacity, behindFirewall } = route
+    const { command, env, capacity, behindFirewall, probes } = route
     const written = {
       ...settingsOf(route),
       command,
       env,
       capacity,
       ...(behindFirewall && { behindFirewall }),
+      ...(probes === false && { probes }),
     }
     const backend = this.#commands.add(this.#commands.nameAt(path), written, path)
     return this.#use(this.#checked(backend, 'http', path))

@@ -38,7 +38,14 @@ export function* singleRoutes(
 function withTarget(route: WrittenRoute, path: KeyPath, backends: Backends) {
   if ('command' in route) {
     // Fronts get the routes, and need neither the line nor the variables.
-    const { command: _command, env: _env, capacity: _capacity, behindFirewall: _, ...rest } = route
+    const {
+      command: _command,
+      env: _env,
+      capacity: _capacity,
+      behindFirewall: _,
+      probes: _probes,
+      ...rest
+    } = route
     return { ...rest, ...backends.ofCommand(route, path) }
   }
   if ('upstreams' in route || 'backend' in route)

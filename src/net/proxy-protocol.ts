@@ -168,6 +168,24 @@ export function peerOf(client: Connection): ProxiedPeer | undefined {
 
 export type ProxyVersion = 'v1' | 'v2'
 
+/** For a connection of Aries itself. Version 2 has a command for that, and Varnish refuses `UNKNOWN` of version 1. */
+export function ownProxyHeader(
+  version: ProxyVersion | undefined,
+  socket: Parameters<typeof peerOf>[0],
+): Buffer {
+  if (version === undefined) return Buffer.alloc(0)
+  const ends = version === 'v1' ? peerOf(socket) : undefined
+  return proxyHeader(
+    version,
+    ends && {
+      remoteAddress: ends.localAddress,
+      remotePort: ends.localPort,
+      localAddress: ends.remoteAddress,
+      localPort: ends.remotePort,
+    },
+  )
+}
+
 /** The header of a connection to a server. For an unknown peer, it has no addresses. */
 export function proxyHeader(version: ProxyVersion, peer: ProxiedPeer | undefined): Buffer {
   const ip = peer && ipFamily(peer)

@@ -123,8 +123,14 @@ export const NODE_METRICS: MetricTable<NodeFigures> = [
   ),
   counter(
     'aries_node_copy_restarts_total',
-    'Copies of each command that have crashed, or have not become ready.',
+    'Copies of each command that have crashed or hung, or have not become ready.',
     (f) => f.commands.map(({ command, restarts }) => [{ command }, restarts]),
+    'command',
+  ),
+  counter(
+    'aries_node_copy_hangs_total',
+    'Copies of each command that were killed because they hung.',
+    (f) => f.commands.map(({ command, hangs }) => [{ command }, hangs]),
     'command',
   ),
   gauge('aries_node_jobs', 'Jobs that run on this node.', (f) => f.jobs.running),

@@ -9,6 +9,7 @@ import { ForcedOut } from '../gossip/forced-out.ts'
 import type { KnownMember } from '../gossip/types.ts'
 import { listKeys } from '../host/calls/key-lists.ts'
 import { STARVED_STRETCH } from '../placement/limits.ts'
+import { untilAnswer } from '../programs/knocking.ts'
 import type { StoreTrouble } from '../store/store.ts'
 import { delayOf } from '../wire/copies.ts'
 import type { SlowTurns } from '../wire/slow-turns.ts'
@@ -214,6 +215,7 @@ export function nodeParts(
   const copies: Copies = new Copies(
     {
       runner: relay,
+      untilAnswer,
       finishTime,
       clock,
       log,

@@ -25,6 +25,8 @@ export interface ListedCopy {
   readonly isNew: boolean
   /** It gets no more requests, and its WebSockets and event streams are ended. */
   readonly isClosing: boolean
+  /** It does not answer, so even its sticky clients go to another copy. */
+  readonly isSilent?: true
 }
 
 export interface CopyList {
@@ -47,6 +49,10 @@ export interface CopyWork {
   readonly long: number
   /** Since the last report. */
   readonly turns: TurnTotals
+  /** A response has begun since the last report. Absent: the front is of 0.9.0. */
+  readonly hasAnswered?: boolean
+  /** The age of the oldest exchange that has moved bytes since the last report, or waits for its client to read. 0: none. */
+  readonly movingMs?: number
 }
 
 export interface CopiesQuestion {
@@ -67,8 +73,8 @@ export interface CopiesQuestion {
 /** A copy, for `aries ps` and the page. */
 export interface CopyInfo {
   readonly command: string
-  /** `waiting`: for the pause before its next start, or for its predecessor. `finishing`: for its last responses. */
-  readonly state: 'waiting' | 'starting' | 'ready' | 'finishing' | 'stopping'
+  /** `waiting`: for the pause before its next start, or for its predecessor. `finishing`: for its last responses. `silent`: it is busy, or hangs. */
+  readonly state: 'waiting' | 'starting' | 'ready' | 'silent' | 'finishing' | 'stopping'
   /** Of the first process, and of its group. 0: there is none. */
   readonly pid: number
   readonly port: number
@@ -83,7 +89,7 @@ export interface CopyInfo {
   readonly delay?: string
   /** It listens on more than loopback, and Aries has not closed its port. */
   readonly isOpen?: true
-  /** How the last start has failed. Completes "the copy". */
+  /** How the last start has failed, or how a copy has crashed in the last minutes. Completes "the copy". */
   readonly lastEnd?: string
 }
 

@@ -20,6 +20,7 @@ function configOf(settings: object = {}): Config {
     commands: new Map([['web', web]]),
     routes: [],
     listeners: [],
+    health: {},
     jobs: { output: '/var/jobs' },
   } as unknown as Config
 }
@@ -37,12 +38,21 @@ class TestNode {
     const runner = {
       port: 0,
       usageOf: nothing,
+      kill: nothing,
       start: (copy: CopyStart, events: CopyEvents) => void this.started.push({ ...copy, events }),
       stop: (id: string) => void this.signalled.add(id),
     }
     const finishTime = new FinishTime(clock, () => FINISH_TIMEOUT_MS)
     this.copies = new Copies(
-      { runner, finishTime, clock, log, onTurns: nothing, onCut: nothing },
+      {
+        runner,
+        untilAnswer: async () => {},
+        finishTime,
+        clock,
+        log,
+        onTurns: nothing,
+        onCut: nothing,
+      },
       { node: 'n1', isDev: false, config: () => this.config, standing: () => 'good' },
     )
     this.copies.start()

@@ -27,4 +27,16 @@ export const COPY_BUGS: readonly Bug[] = [
     in: 'NodeCopies.#isCurrent',
     instead: '() => true',
   },
+  {
+    name: 'a copy that hangs is never killed',
+    file: 'node/commands/hang-watch.ts',
+    in: 'HangWatch.hangs',
+    instead: '() => false',
+  },
+  {
+    name: 'a copy that works without answering is killed',
+    file: 'node/commands/hang-watch.ts',
+    in: 'HangWatch.onProgress',
+    instead: '() => {}',
+  },
 ]

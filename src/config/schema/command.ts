@@ -39,6 +39,12 @@ export const routeCommandKeys = {
     .describe(
       '`true`: your own firewall closes the ports of the copies to other machines. Absent: where Aries cannot close them, a push or deploy refuses a program behind `auth`, `allow`, `deny` or `clientAuth` that listens on more than loopback.',
     ),
+  probes: z
+    .boolean()
+    .optional()
+    .describe(
+      '`false`: a copy without `readyPath` is ready when it accepts connections, and a silent copy is neither avoided nor replaced. Absent: `true`, unless only TCP listeners use the command.',
+    ),
 }
 
 export const commandSchema = z.strictObject({
@@ -56,7 +62,7 @@ export const commandSchema = z.strictObject({
     .regex(/^\/[!-~]*$/, 'must begin with / and be printable ASCII')
     .optional()
     .describe(
-      'A new copy is ready when a GET of this path has a status below 400. Absent: when the copy accepts connections.',
+      'A new copy is ready when a GET of this path has a status below 400. The request has `health.host` or the host of the route. Absent: `health.path` with its `expect`, or else any answer to a probe.',
     ),
   startTimeoutMs: ms
     .default(60_000)

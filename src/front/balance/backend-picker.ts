@@ -3,6 +3,8 @@ import { FULL, NO_TARGET } from '../../placement/request-chooser.ts'
 import type { Affinity } from '../../route/step.ts'
 import type { CopyClient, CopyUse } from '../copies/copy-use.ts'
 import type { CopyWait } from '../copies/copy-wait.ts'
+import type { CrashSuspects } from '../copies/crash-suspects.ts'
+import type { CopyFacts } from '../copies/known-copies.ts'
 import type { RouteMeter } from '../metrics/meters.ts'
 import type { AttemptFailure, PickerOwner } from '../plan/plan.ts'
 import type { Target } from '../plan/target.ts'
@@ -12,10 +14,13 @@ import type { UpstreamGroup } from './upstream-group.ts'
 
 /** How long a request waits while its command has no copy. A node soon explains why a copy refuses connections. */
 const COPY_WAIT_MS = { awaited: 60_000, unexplained: 2_000 }
+/** How long a request that may have crashed its copy waits for the news of that, and for the next copy in that seat. */
+const SUSPECT_WAIT_MS = { news: 1_000, successor: 10_000 }
 
 export interface UpstreamBalance extends Balance {
   readonly upstreams: Upstreams
   readonly copyWait: CopyWait
+  readonly suspects: CrashSuspects
   readonly onFailed: (upstream: Upstream, why?: string) => void
 }
 
@@ -46,6 +51,10 @@ export abstract class BackendPicker<Bound extends BoundGroup>
   copyProgress: CopyClient['copyProgress'] = 'sent'
   /** Set while it waits for a copy. */
   #retry: (() => boolean) | undefined
+  /** The first copy that has lost the request. `isSuspect`: until the next choice. */
+  #loss: { readonly copy: CopyFacts; isSuspect: boolean } | undefined
+  /** The copy that the next choice prefers. */
+  #successor: number | undefined
   #draw: number | undefined
   backendName: string | undefined
 
@@ -71,7 +80,60 @@ export abstract class BackendPicker<Bound extends BoundGroup>
 
   override pick(failure?: AttemptFailure): Target | Promise<Target> {
     this.#clients?.delete(this)
-    return super.pick(failure)
+    if (this.#loss?.isSuspect !== true) return super.pick(failure)
+    this.#loss.isSuspect = false
+    return this.#awaitSuccessor(this.#loss.copy, failure)
+  }
+
+  lost(): boolean {
+    const [use, target, copy] = [this.#use, this.requestTarget, this.upstream?.address.copy]
+    if (!use || target === undefined || !copy) return false
+    const { suspects } = this.balance
+    const isSuspect = use.isSuspect(this, suspects)
+    this.#loss ??= { copy, isSuspect }
+    if (this.#loss.copy.id !== copy.id) suspects.onLostTwice(target)
+    return suspects.isFatal(target)
+  }
+
+  /** A request that may have crashed a copy is sent again to the successor of that copy, so that the others keep serving. */
+  #awaitSuccessor({ id, seat }: CopyFacts, failure: AttemptFailure | undefined): Promise<Target> {
+    this.resign(failure)
+    const isOver = (waitedMs: number): boolean => {
+      const next = this.bound.group.members.find(
+        ({ upstream }) => upstream.address.copy?.seat === seat,
+      )
+      if (!next) return waitedMs > SUSPECT_WAIT_MS.successor
+      if (next.upstream.address.copy!.id === id) return waitedMs > SUSPECT_WAIT_MS.news
+      this.forgetTried()
+      this.#successor = next.slot
+      return !next.upstream.isUnchecked || waitedMs > SUSPECT_WAIT_MS.successor
+    }
+    return this.#waitUntil(isOver, () => super.pick(failure))
+  }
+
+  #waitUntil(
+    isOver: (waitedMs: number) => boolean,
+    then: () => Target | Promise<Target>,
+  ): Promise<Target> {
+    const { promise, resolve } = Promise.withResolvers<Target>()
+    const sinceMs = performance.now()
+    const retry = (): boolean => {
+      if (!isOver(performance.now() - sinceMs)) return false
+      resolve(Promise.try(then))
+      return true
+    }
+    this.balance.copyWait.join(retry)
+    this.#retry = retry
+    this.recording?.waits()
+    return promise
+  }
+
+  get requestTarget(): string | undefined {
+    return undefined
+  }
+
+  get movedBytes(): number {
+    return this.owner?.movedBytes ?? 0
   }
 
   protected override get expectsTarget(): boolean {
@@ -101,33 +163,35 @@ export abstract class BackendPicker<Bound extends BoundGroup>
     const isUnsent = failure === undefined || failure.phase === 'connect'
     const isExpected = group.copyLack === 'awaited' || (group.copyLack && group.members.length > 0)
     if (slot !== NO_TARGET || !isUnsent || !isExpected) return super.noTarget(slot, failure)
-    const { promise, resolve, reject } = Promise.withResolvers<Target>()
-    const sinceMs = performance.now()
-    const retry = (): boolean => {
+    const isOver = (waitedMs: number): boolean => {
       const lack = this.bound.group.copyLack
-      if (lack !== undefined && performance.now() - sinceMs < COPY_WAIT_MS[lack]) return false
-      try {
-        this.forgetTried()
-        resolve(lack === undefined ? this.pick() : super.noTarget(slot, failure))
-      } catch (thrown) {
-        reject(thrown)
-      }
-      return true
+      return lack === undefined || waitedMs >= COPY_WAIT_MS[lack]
     }
-    this.balance.copyWait.join(retry)
-    this.#retry = retry
-    this.recording?.waits()
-    return promise
+    return this.#waitUntil(isOver, () => {
+      this.forgetTried()
+      return this.bound.group.copyLack === undefined ? this.pick() : super.noTarget(slot, failure)
+    })
   }
 
   protected choose(nowMs: number): number {
     const { key } = this
-    const bound =
+    const successor = this.#successor
+    this.#successor = undefined
+    if (successor !== undefined)
+      return this.bound.group.chooser.admit(successor, nowMs, this.tunnel)
+    let bound =
       key === undefined
         ? undefined
         : this.bound.affinity?.choose(key, nowMs, this.tried, this.tunnel)
-    if (bound !== undefined && bound >= 0 && this.balance.upstreams.bySlot(bound)?.isUnchecked)
-      return FULL
+    if (bound !== undefined && bound >= 0) {
+      const upstream = this.balance.upstreams.bySlot(bound)
+      if (upstream?.isUnchecked) return FULL
+      if (
+        upstream?.address.copy?.isSilent &&
+        this.bound.group.isNeedlessBackup(bound, this.tried, nowMs)
+      )
+        bound = undefined
+    }
     const slot = bound ?? this.chooseUnbound(nowMs)
     return slot >= 0 && this.tried !== undefined && this.bound.group.isOut(slot) ? NO_TARGET : slot
   }
@@ -163,6 +227,10 @@ export abstract class BackendPicker<Bound extends BoundGroup>
   protected override onStatus(slot: number, status: number): void {
     const { counted } = this.balance.upstreams
     this.#use?.answered(this, status)
+    if (this.#use !== undefined && status !== 0 && this.requestTarget !== undefined) {
+      this.balance.suspects.onAnswered(this.requestTarget)
+      this.#loss = undefined
+    }
     if (status === 0) counted.unanswered(slot)
     else counted.answered(slot, status)
     if (this.upstream?.health === 'ailing')

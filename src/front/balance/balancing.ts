@@ -4,6 +4,7 @@ import type { ConfigFile } from '../../config/schema.ts'
 import { RequestChooser } from '../../placement/request-chooser.ts'
 import type { Priority } from '../../route/step.ts'
 import { CopyWait } from '../copies/copy-wait.ts'
+import { CrashSuspects } from '../copies/crash-suspects.ts'
 import type { Meters } from '../metrics/meters.ts'
 import type { ShardStats } from '../metrics/metrics.ts'
 import type { CompiledBackend } from '../upstreams/addresses.ts'
@@ -109,6 +110,7 @@ export class Balancing {
       capacities,
       upstreams: this.upstreams,
       copyWait: new CopyWait(),
+      suspects: new CrashSuspects(),
       onFailed: ({ id }, why) => {
         this.upstreams.setHealth(id, 'unhealthy')
         deps.onUpstreamFailed(id, why)

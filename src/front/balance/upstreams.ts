@@ -22,6 +22,10 @@ export class UpstreamPicker extends BackendPicker<RouteGroup> {
     return this.bound.retried
   }
 
+  override get requestTarget(): string {
+    return this.#head.target
+  }
+
   get path(): string {
     return this.#head.path
   }

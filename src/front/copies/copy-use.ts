@@ -3,15 +3,22 @@ import { ArraySet } from '../../base/array-set.ts'
 import { cachedNowMs } from '../../net/time.ts'
 import { type CopyWork, LONG_RESPONSE_MS } from '../../wire/copies.ts'
 import { addDuration, addFailedDuration, bucketOf, noTurns, OVERDUE_MS } from '../../wire/trial.ts'
+import type { CrashSuspects } from './crash-suspects.ts'
 
 /** A client that was asked to close its WebSocket gets this long to tell the program. */
 const CLOSE_MS = 2_000
+/** The connections of a copy that crashes break within this time. */
+const CRASH_MS = 250
 
 export interface CopyClient {
   /** When its attempt began. */
   readonly sentMs: number
   /** Whether it is a WebSocket or the event stream of a GET, which never ends by itself. */
   readonly isEndless: boolean
+  /** Its path and query. Undefined: it is no request. */
+  readonly requestTarget: string | undefined
+  /** Grows with its upload and with what the copy sends. NaN: the copy waits for this client to read. */
+  readonly movedBytes: number
   /** `CopyUse` sets it. `overdue`: it has been counted as a turn that may never end. */
   copyProgress: 'sent' | 'overdue' | 'answered'
   /** Ends it in order if it is endless. */
@@ -21,7 +28,10 @@ export interface CopyClient {
 export class CopyUse {
   readonly #clients = new ArraySet<CopyClient>('clients of a copy')
   readonly #dismissedMs = new WeakMap<CopyClient, number>()
+  readonly #movedBytes = new WeakMap<CopyClient, number>()
   #turns = noTurns()
+  #hasAnswered = false
+  #suspect: { readonly client: CopyClient | undefined; readonly atMs: number } | undefined
 
   begin(client: CopyClient): void {
     client.copyProgress = 'sent'
@@ -36,6 +46,23 @@ export class CopyUse {
     else if (status >= 500) turns.serverErrors++
     if (status === 0 || status >= 500) addFailedDuration(turns, bucket, 1)
     client.copyProgress = 'answered'
+    this.#hasAnswered ||= status !== 0
+  }
+
+  /** For a request whose connection has broken. The youngest request that is not known as harmless may have crashed the copy. */
+  isSuspect(lost: CopyClient, suspects: CrashSuspects): boolean {
+    const atMs = cachedNowMs()
+    if (this.#suspect === undefined || atMs - this.#suspect.atMs > CRASH_MS) {
+      let youngest: CopyClient | undefined
+      for (const client of this.#clients) {
+        const { requestTarget, copyProgress, sentMs } = client
+        if (requestTarget === undefined || copyProgress === 'answered') continue
+        if (!suspects.isHarmless(requestTarget) && sentMs >= (youngest?.sentMs ?? 0))
+          youngest = client
+      }
+      this.#suspect = { client: youngest, atMs }
+    }
+    return this.#suspect.client === lost
   }
 
   /** A response that had begun has broken off. */
@@ -59,7 +86,13 @@ export class CopyUse {
 
   take(): CopyWork {
     const nowMs = cachedNowMs()
-    const work = { running: 0, long: 0, turns: this.#turns }
+    const work = {
+      running: 0,
+      long: 0,
+      turns: this.#turns,
+      hasAnswered: this.#hasAnswered,
+      movingMs: 0,
+    }
     for (const client of this.#clients) {
       const ageMs = nowMs - client.sentMs
       if (client.copyProgress === 'sent' && ageMs >= OVERDUE_MS) {
@@ -69,7 +102,12 @@ export class CopyUse {
       }
       if (nowMs - (this.#dismissedMs.get(client) ?? nowMs) < CLOSE_MS) work.running++
       if (ageMs >= LONG_RESPONSE_MS && !client.isEndless) work.long++
+      const { movedBytes } = client
+      if (movedBytes === (this.#movedBytes.get(client) ?? 0)) continue
+      this.#movedBytes.set(client, movedBytes)
+      work.movingMs = Math.max(work.movingMs, Math.round(ageMs))
     }
+    this.#hasAnswered = false
     this.#turns = noTurns()
     return work
   }

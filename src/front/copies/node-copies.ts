@@ -21,7 +21,7 @@ const RETRY_MS = 200
 const CALL_TIMEOUT_MS = 3_000
 /** How long a start or a stop of the front waits for the nodes. */
 const PATIENCE_MS = 500
-/** Requests wait for a command whose last copy has gone so recently: its node may be restarting. */
+/** Requests wait for a command whose last copy has ended so recently: its node may be restarting. */
 const RETURN_MS = 30_000
 
 export interface NodeCopiesDeps {
@@ -173,7 +173,7 @@ export class NodeCopies {
       const has = (part: 'coming' | 'failed'): boolean =>
         [...this.#lists.values()].some((list) => list[part].includes(name))
       const url = commandUrl(name)
-      if (servers.has(url)) this.#servedMs.set(name, nowMs)
+      if (servers.has(url) || has('coming')) this.#servedMs.set(name, nowMs)
       if (servers.get(url)?.some(({ copy }) => !copy.isClosing)) continue
       const isRecent = servers.has(url) || nowMs - servedMs < RETURN_MS
       if (has('coming') || (isRecent && !has('failed'))) awaited.push(url)

@@ -21,9 +21,15 @@ export async function sumOfShards(
   timer.cancel()
   const work: Counts = {}
   for (const [id, more] of all.flatMap((counts) => Object.entries(counts ?? {}))) {
-    const { running, long, turns } = work[id] ?? { running: 0, long: 0, turns: noTurns() }
-    addTurns(turns, more.turns)
-    work[id] = { running: running + more.running, long: long + more.long, turns }
+    const sum = work[id] ?? { running: 0, long: 0, turns: noTurns() }
+    addTurns(sum.turns, more.turns)
+    work[id] = {
+      running: sum.running + more.running,
+      long: sum.long + more.long,
+      turns: sum.turns,
+      hasAnswered: sum.hasAnswered === true || more.hasAnswered === true,
+      movingMs: Math.max(sum.movingMs ?? 0, more.movingMs ?? 0),
+    }
   }
   return { work, isComplete: !all.includes(undefined) }
 }

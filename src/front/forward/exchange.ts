@@ -31,6 +31,7 @@ import {
   bodyTooLarge,
   bodyTooSlow,
   internal,
+  NOT_APPLIED,
   responseNotRead,
   serverDown,
 } from './failures.ts'
@@ -80,6 +81,7 @@ export class Exchange implements AttemptHandler, FileHandler, StepExchange, Body
   #countedStatus = 0
   #filter: BodyFilter | undefined
   #bytesOut = 0
+  #isClientFull = false
   /** The errors that the front and that a node answered with. */
   #error: ErrorCode | undefined
   #fault: ErrorCode | undefined
@@ -405,7 +407,9 @@ export class Exchange implements AttemptHandler, FileHandler, StepExchange, Body
     if (this.#isOver || this.#race?.continuesWithout(attempt, failure) === true) return
     const { method } = this.head
     this.#retries ??= new Retries()
-    const error = this.#retries.after(failure, how, {
+    const isLost = how !== 'final' && !NOT_APPLIED.has(failure.phase) && failure.blameless !== true
+    const isFatal = isLost && attempt.picker.lost?.() === true
+    const error = this.#retries.after(failure, isFatal ? 'final' : how, {
       method,
       isRepeatable: isRepeatable(method, this.#picker!.repeatable),
       isBodyLost: this.#body?.isDropped === true,
@@ -507,6 +511,7 @@ export class Exchange implements AttemptHandler, FileHandler, StepExchange, Body
 
   flushResponse(): boolean {
     const isReady = this.#client.flush()
+    this.#isClientFull = !isReady
     this.#filter?.flush?.()
     return isReady && this.#filter?.isFull !== true
   }
@@ -587,6 +592,7 @@ export class Exchange implements AttemptHandler, FileHandler, StepExchange, Body
 
   clientDrained(): void {
     if (this.#status === 0) return
+    this.#isClientFull = false
     this.#filter?.resume?.()
     if (this.#filter?.isFull !== true) this.#attempt!.resume()
   }
@@ -646,6 +652,12 @@ export class Exchange implements AttemptHandler, FileHandler, StepExchange, Body
 
   get isEndless(): boolean {
     return this.#webSocket !== undefined || this.isEventStreamOfGet
+  }
+
+  get movedBytes(): number {
+    const end = this.#tunnelEnd
+    if (end !== undefined) return 'bytesRead' in end ? Number(end.bytesRead) : 0
+    return this.#isClientFull ? Number.NaN : this.head.bytesIn + this.#bytesOut
   }
 
   /** Asks the client of a WebSocket or of an event stream to connect again. */

@@ -10,7 +10,7 @@ import { formatAddress } from '../../base/address.ts'
 import { LateAgent } from '../../base/late-agent.ts'
 import type { TimerHandle, World } from '../../base/world.ts'
 import { checkTlsKey } from '../../config/backends.ts'
-import { peerOf, proxyHeader } from '../../net/proxy-protocol.ts'
+import { ownProxyHeader } from '../../net/proxy-protocol.ts'
 import { isAsked, serverId, type UpstreamAddress } from '../upstreams/addresses.ts'
 import { type HealthSettings, isHttp2, settingsOf } from '../upstreams/check-settings.ts'
 import {
@@ -318,20 +318,8 @@ function connectsAlike(a: UpstreamAddress, b: UpstreamAddress): boolean {
   return a.sendProxy === b.sendProxy && a.port === b.port && a.scheme === b.scheme && isSameWay
 }
 
-/** Version 2 has a command for the proxy's own connections. Varnish refuses `UNKNOWN` of version 1. */
 function proxyHeaderOf({ sendProxy }: UpstreamAddress): First | undefined {
-  if (sendProxy !== 'v1') return sendProxy && proxyHeader(sendProxy, undefined)
-  return (socket) => {
-    const ends = peerOf(socket)
-    // The front is the client here.
-    const own = ends && {
-      remoteAddress: ends.localAddress,
-      remotePort: ends.localPort,
-      localAddress: ends.remoteAddress,
-      localPort: ends.remotePort,
-    }
-    return proxyHeader('v1', own)
-  }
+  return sendProxy && ((socket) => ownProxyHeader(sendProxy, socket))
 }
 
 function originOf(address: UpstreamAddress): string {

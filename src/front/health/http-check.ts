@@ -72,7 +72,7 @@ export function responseFault(
   })
 }
 
-function isExpected(status: number, expect: readonly string[]): boolean {
+export function isExpected(status: number, expect: readonly string[]): boolean {
   return expect.some((range) => {
     const [first, last = first] = range.split('-').map(Number)
     return status >= first! && status <= last!

@@ -56,6 +56,7 @@ export interface PickerOwner {
   onServerDown(picker: Picker, target: Target): void
   /** See `CopyClient`. Absent: the client is no request. */
   readonly isEndless?: boolean
+  readonly movedBytes?: number
   dismiss?(): void
 }
 
@@ -94,6 +95,8 @@ export interface Picker {
   lasts?(): void
   /** The response is complete. `trailers`: lines, each with its CR LF. */
   ended?(trailers: string): void
+  /** The connection has broken before a response. Returns whether the request is known to crash its targets. */
+  lost?(): boolean
   /** The target has broken its response off. */
   broken?(): void
   /** Edits the response that was `answered`, so that the client returns to its target. */

@@ -1,9 +1,10 @@
 /** One generation of one command on this node: its seats, and how its copies have fared. */
 import { dirname, join } from 'node:path'
 import { devNodeOf } from '../../config/command-line.ts'
+import { type ProbeTerms, probeTermsOf } from '../../config/command-probes.ts'
 import type { CommandConfig } from '../../config/schema/command.ts'
 import type { Config } from '../../config/schema.ts'
-import { withOutput } from '../../wire/copies.ts'
+import { type CopyInfo, withOutput } from '../../wire/copies.ts'
 import { addTurns, noTurns, type Tally, type TurnTotals } from '../../wire/trial.ts'
 import { commandEnvironment } from './environment.ts'
 import { guardOf, openWords } from './guards.ts'
@@ -13,6 +14,8 @@ import { Seat, type SeatDeps } from './seat.ts'
 /** The past of a command is between one and two such periods long. */
 const PERIOD_MS = 300_000
 const CRASHES_MAX = 20
+/** So many recent crashes get a warning. */
+const CRASHES_WARNED = 3
 
 export interface CommandPlace {
   readonly node: string
@@ -40,7 +43,15 @@ export class CommandCode {
   readonly #release: Pick<Config, 'codeStart' | 'secretVariables' | 'release' | 'jobs'>
   /** Why its first copies must not be open to other machines. */
   readonly #guard: string | undefined
-  readonly #crashes: (CopyEnd & { readonly atMs: number })[] = []
+  readonly #crashes: (CopyEnd & {
+    readonly atMs: number
+    readonly seat: number
+    readonly hasHung: boolean
+  })[] = []
+  readonly #isNew: boolean
+  #probe: ProbeTerms
+  /** The configuration of the node when `#probe` was last renewed. */
+  #seen: Config
   #periods = [noTurns(), noTurns()] as const
   #periodMs: number
 
@@ -53,13 +64,23 @@ export class CommandCode {
     this.#node = node
     this.#release = all
     this.#guard = isNew && !isDev ? guardOf(all, config.name) : undefined
+    this.#isNew = isNew && !isDev
+    this.#probe = probeTermsOf(all, config)
+    this.#seen = all
     this.#periodMs = deps.clock.nowMs()
     this.config = config
     this.generation = generation
     const copies = (config.pin?.includes(node) ?? true) ? config.copies : 0
     const length = isDev ? Number(devNodeOf(config, all.map) === node) : copies
     const own = { ...deps, log: deps.log.child({ command: config.name, generation }) }
-    this.seats = Array.from({ length }, (_, i) => new Seat(own, i, (end) => this.#onCrash(end)))
+    this.seats = Array.from(
+      { length },
+      (_, seat) =>
+        new Seat(own, seat, (end, hasHung) => {
+          this.#crashes.push({ ...end, seat, hasHung, atMs: deps.clock.nowMs() })
+          if (this.#crashes.length > CRASHES_MAX) this.#crashes.shift()
+        }),
+    )
   }
 
   get name(): string {
@@ -78,8 +99,33 @@ export class CommandCode {
 
   /** How its copies have crashed lately. */
   get crashes(): string[] {
-    const sinceMs = this.#deps.clock.nowMs() - 2 * PERIOD_MS
-    return this.#crashes.filter(({ atMs }) => atMs > sinceMs).map((end) => this.#describe(end))
+    return this.#recentCrashes.map((end) => this.#describe(end))
+  }
+
+  /** For `aries status`: a recent hang, or repeated crashes. */
+  get warning(): string | undefined {
+    const crashes = this.#recentCrashes
+    const hang = crashes.findLast(({ hasHung }) => hasHung)
+    if (crashes.length < CRASHES_WARNED) return hang && this.#describe(hang)
+    return `the command ${this.name} keeps crashing: at least ${crashes.length} times in ten minutes; the last copy ${crashes.at(-1)!.how}; \`aries logs --command ${this.name}\` has its output`
+  }
+
+  infoOf({ info, index }: Seat): CopyInfo {
+    const crash = this.#recentCrashes.findLast(({ seat }) => seat === index)
+    return {
+      command: this.name,
+      generation: this.generation,
+      ...(crash && { lastEnd: crash.how }),
+      ...info,
+    }
+  }
+
+  /** `ms` have passed. `current`: the configuration that the node has now, whose routes may differ. */
+  watch(ms: number, current: Config): void {
+    const isOwn = current.codeRelease === this.#seen.codeRelease && current.commands?.has(this.name)
+    if (isOwn && current !== this.#seen)
+      [this.#probe, this.#seen] = [probeTermsOf(current, this.config), current]
+    for (const seat of this.seats) seat.watch(ms, this.#probe)
   }
 
   /** Its recent requests. */
@@ -99,6 +145,8 @@ export class CommandCode {
       config,
       env: commandEnvironment({ ...this.#release, secretVariables }, config),
       openFailure: this.#guard && !seat.hasBeenReady ? openWords(this.#guard) : undefined,
+      probe: this.#probe,
+      isNew: this.#isNew && !seat.hasBeenReady,
       isPushed: release !== undefined,
       groupFile: config.lifecycle === 'stop-first' ? file : undefined,
     })
@@ -119,9 +167,8 @@ export class CommandCode {
     return { ...turns, name: this.name, kind: 'command' }
   }
 
-  #onCrash(end: CopyEnd): void {
-    this.#crashes.push({ ...end, atMs: this.#deps.clock.nowMs() })
-    if (this.#crashes.length > CRASHES_MAX) this.#crashes.shift()
+  get #recentCrashes() {
+    return this.#crashes.filter(({ atMs }) => atMs > this.#deps.clock.nowMs() - 2 * PERIOD_MS)
   }
 
   #describe({ how, output }: CopyEnd): string {

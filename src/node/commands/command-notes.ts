@@ -15,15 +15,18 @@ export function isStarting(copies: Copies): boolean {
 
 export function commandNotes(copies: Copies, config: Config): string[] {
   const { codes, codeRelease } = copies.accepted
-  const delays = copies.infos.flatMap(({ command, delay }) =>
-    delay ? `a new copy of the command ${command} ${delay}` : [],
-  )
+  const delays = copies.infos.flatMap(({ command, delay, state }) => {
+    if (state === 'silent')
+      return `a copy of the command ${command} is silent: it is busy or hangs, so fronts avoid it, and it is replaced after responseTimeoutMs`
+    return delay ? `a new copy of the command ${command} ${delay}` : []
+  })
   const changed = [...(config.codeRelease === codeRelease ? codes : [])].filter(
     ([name, code]) => !copies.next && !isDeepStrictEqual(code.config, config.commands?.get(name)),
   )
   return [
     ...(isStarting(copies) ? ['the copies of its commands are starting'] : []),
     ...new Set(delays),
+    ...[...codes.values()].flatMap(({ warning }) => warning ?? []),
     ...(process.env[DEV] === '1' ? [] : openCommands(config, copies.infos)),
     ...changed.map(
       ([name]) =>
@@ -37,7 +40,8 @@ export function commandFigures({ accepted, infos, restarts }: Copies) {
   return Array.from(accepted.codes.keys(), (command) => ({
     command,
     ready: infos.filter((copy) => copy.command === command && copy.state === 'ready').length,
-    restarts: restarts.get(command) ?? 0,
+    restarts: restarts.get(command)?.all ?? 0,
+    hangs: restarts.get(command)?.hangs ?? 0,
   }))
 }
 

@@ -15,7 +15,7 @@ import { AskingFronts } from './asking-fronts.ts'
 import { closingStep } from './closing.ts'
 import { type CodeSource, CommandCode, type CommandPlace } from './command-code.ts'
 import type { CopyRunner } from './relay-process.ts'
-import type { Copy, Seat } from './seat.ts'
+import type { Copy, Seat, SeatDeps } from './seat.ts'
 
 const ROUND_MS = { changing: 50, settled: 500 }
 /** How long a front's question waits for a change. Its next question brings new counts. */
@@ -27,6 +27,7 @@ const HURRIED_MS = 3_000
 
 export interface CopiesDeps {
   readonly runner: CopyRunner
+  readonly untilAnswer: SeatDeps['untilAnswer']
   readonly finishTime: Pick<FinishTime, 'endOf' | 'deadlineOf'>
   readonly clock: Clock
   readonly log: Logger
@@ -60,7 +61,7 @@ export class Copies {
   accepted: CommandSet = { generation: FIRST_GENERATION, codeRelease: undefined, codes: new Map() }
   next: NextSet | undefined
   /** By command, through all deploys. */
-  readonly restarts = new Map<string, number>()
+  readonly restarts = new Map<string, { all: number; hangs: number }>()
   readonly #deps: CopiesDeps
   readonly #init: CopiesInit
   readonly #fronts: AskingFronts
@@ -90,7 +91,7 @@ export class Copies {
     return this.all.flatMap((code) =>
       code.seats
         .filter(({ copy }) => copy !== undefined || this.isWanted(code))
-        .map(({ info }) => ({ command: code.name, generation: code.generation, ...info })),
+        .map((seat) => code.infoOf(seat)),
     )
   }
 
@@ -116,7 +117,10 @@ export class Copies {
 
   codeOf(source: CodeSource): CommandCode {
     const { name } = source.config
-    const onRestart = (): void => void this.restarts.set(name, (this.restarts.get(name) ?? 0) + 1)
+    const onRestart = (hasHung: boolean): void => {
+      const { all = 0, hangs = 0 } = this.restarts.get(name) ?? {}
+      this.restarts.set(name, { all: all + 1, hangs: hangs + Number(hasHung) })
+    }
     const deps = { ...this.#deps, onChange: () => this.round(), onRestart }
     return new CommandCode(deps, this.#init, source)
   }
@@ -138,8 +142,13 @@ export class Copies {
   }
 
   answer(question: CopiesQuestion): Promise<CopyList> {
-    this.#ageFronts()
+    this.#age()
     this.#fronts.onQuestion(question)
+    for (const { id, watch } of this.#readyCopies) {
+      const { running = 0, hasAnswered = running > 0, movingMs } = question.work[id] ?? {}
+      if (hasAnswered) watch.onAnswer('request')
+      if (movingMs) watch.onProgress(movingMs)
+    }
     for (const code of this.#all) {
       const work = code.seats.flatMap(({ copy }) => (copy && question.work[copy.id]) ?? [])
       const tallies = work.filter(({ turns }) => turns.turns + turns.failed > 0)
@@ -201,6 +210,7 @@ export class Copies {
       for (const code of codes.values()) this.#all.add(code)
     this.#followDrain()
     for (const code of this.#all) this.#advance(code)
+    this.#age()
     this.#fronts.publish(this.#list())
     // Fronts count the work of a copy by the version in which the copy has changed.
     for (const copy of this.#readyCopies) {
@@ -209,14 +219,16 @@ export class Copies {
       this.#fronts.answerAll()
     }
     if (this.#isDrained) this.#drain ??= { version: this.#fronts.version, left: new Set() }
-    this.#ageFronts()
     this.#schedule()
   }
 
-  #ageFronts(): void {
+  #age(): void {
     const [lastMs, nowMs] = [this.#agedMs, this.#deps.clock.nowMs()]
     this.#agedMs = nowMs
-    this.#fronts.age(Math.min(nowMs - lastMs, ROUND_MS.settled))
+    const ms = Math.min(nowMs - lastMs, ROUND_MS.settled)
+    this.#fronts.age(ms)
+    // Under `aries dev`, a silent copy may be stopped in a debugger.
+    if (!this.#init.isDev) for (const code of this.#all) code.watch(ms, this.#init.config())
   }
 
   #schedule(): void {
@@ -337,22 +349,29 @@ export class Copies {
       this.all
         .filter((code) => this.isWanted(code) && code.seats.some((seat) => holds(seat, code)))
         .map(({ name }) => name)
+    // The node may be restarting, and can return only when its copies have ended.
+    const ending =
+      this.#phase === 'ending'
+        ? this.all.flatMap(({ name, hasCopies }) => (hasCopies ? name : []))
+        : []
     return {
       relayPort: this.#deps.runner.port,
       copies,
-      coming: namesWith((seat, code) => !seat.isReady && !hasFailed(seat, code)),
+      coming: [...namesWith((seat, code) => !seat.isReady && !hasFailed(seat, code)), ...ending],
       failed: namesWith(hasFailed),
     }
   }
 
   #listed(code: CommandCode, { copy, index }: Seat): ListedCopy {
-    const { id, host, port, closedMs } = copy!
+    const { id, host, port, closedMs, watch } = copy!
     const { name, generation } = code
     const fresh = this.next?.codes.get(name)
     const old = this.accepted.codes.get(name)
     const isCompared = fresh && old && fresh !== old && !this.stopsFirst(name)
     const share = isCompared ? this.next!.shareOf(name) : Number(code === fresh)
     const isShunned = this.#isDrained || this.#init.standing() !== 'good'
+    // A trial needs the requests that its new code does not answer.
+    const isSilent = watch.isSilent && !(isCompared && code === fresh)
     return {
       id,
       command: name,
@@ -360,9 +379,10 @@ export class Copies {
       host,
       port,
       protocol: code.config.protocol,
-      weight: isShunned ? 0 : code === fresh ? share : 1 - share,
+      weight: isShunned || isSilent ? 0 : code === fresh ? share : 1 - share,
       isNew: Boolean(isCompared) && code === fresh,
       isClosing: closedMs !== undefined,
+      ...(isSilent && { isSilent }),
     }
   }
 }

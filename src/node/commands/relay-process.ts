@@ -44,7 +44,7 @@ interface Run {
 }
 
 /** Runs the processes of copies. */
-export type CopyRunner = Pick<RelayProcess, 'port' | 'usageOf' | 'start' | 'stop'>
+export type CopyRunner = Pick<RelayProcess, 'port' | 'usageOf' | 'start' | 'stop' | 'kill'>
 
 export class RelayProcess {
   /** 0 while the relay does not listen. */
@@ -105,6 +105,11 @@ export class RelayProcess {
   /** Gives a copy or job its stop signal, and kills it if it does not end in time. */
   stop(id: string): void {
     this.#child?.tell('stop', { id })
+  }
+
+  /** `how` completes "the copy". */
+  kill(id: string, how: string): void {
+    this.#child?.tell('killCopy', { id, how })
   }
 
   signal(job: string, signal: NodeJS.Signals): void {

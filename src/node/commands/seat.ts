@@ -3,26 +3,35 @@ import { randomBytes } from 'node:crypto'
 import { Backoff } from '../../base/backoff.ts'
 import type { Logger } from '../../base/log.ts'
 import type { Clock } from '../../base/world.ts'
+import type { ProbeTerms } from '../../config/command-probes.ts'
+import type { untilAnswer } from '../../programs/knocking.ts'
 import type { CopyInfo } from '../../wire/copies.ts'
+import { HangWatch } from './hang-watch.ts'
 import type { CopyEnd, CopyEvents, CopyStart } from './relay/relay-ipc.ts'
 import type { CopyRunner } from './relay-process.ts'
 
+/** The longest pause after a copy that was ready. Requests may wait for its successor. */
+const CRASH_PAUSE_MS_MAX = 1_000
 const RESTART_TIMES = { firstMs: 100, maxMs: 10_000, stableMs: 10_000 }
 /** Each failed start doubles the time for the next, up to this factor, so that a slow machine gets its copy at last. */
 const PATIENCE_MAX = 16
 
 export interface SeatDeps {
   readonly runner: CopyRunner
+  readonly untilAnswer: typeof untilAnswer
   readonly clock: Clock
   readonly log: Logger
   /** Something has happened that the next round has to act on. */
   readonly onChange: () => void
-  readonly onRestart: () => void
+  readonly onRestart: (hasHung: boolean) => void
 }
 
 export interface Copy {
   readonly id: string
   readonly beganMs: number
+  readonly watch: HangWatch
+  /** Ends its probes. */
+  readonly gone: AbortController
   state: 'starting' | 'ready' | 'stopping'
   pid: number
   host: string
@@ -45,13 +54,13 @@ export class Seat {
   failure: CopyEnd | undefined
   hasBeenReady = false
   readonly #deps: SeatDeps
-  readonly #onCrash: (end: CopyEnd) => void
+  readonly #onCrash: (end: CopyEnd, hasHung: boolean) => void
   readonly #backoff = new Backoff(RESTART_TIMES)
   #dueMs = 0
   #patience = 1
   #restarts = 0
 
-  constructor(deps: SeatDeps, index: number, onCrash: (end: CopyEnd) => void) {
+  constructor(deps: SeatDeps, index: number, onCrash: (end: CopyEnd, hasHung: boolean) => void) {
     this.#deps = deps
     this.index = index
     this.#onCrash = onCrash
@@ -70,9 +79,10 @@ export class Seat {
     const restarts = this.#restarts
     const failed = this.failure && { lastEnd: this.failure.how }
     if (!copy) return { state: 'waiting', pid: 0, port: 0, restarts, ageMs: 0, ...failed }
-    const { id, pid, port, state, delay, unwantedMs, beganMs } = copy
+    const { id, pid, port, state, delay, unwantedMs, beganMs, watch } = copy
+    const serving = watch.isSilent ? 'silent' : unwantedMs === undefined ? 'ready' : 'finishing'
     return {
-      state: state === 'ready' && unwantedMs !== undefined ? 'finishing' : state,
+      state: state === 'ready' ? serving : state,
       pid,
       port,
       restarts,
@@ -87,7 +97,16 @@ export class Seat {
   start(terms: Omit<CopyStart, 'id' | 'startTimeoutMs' | 'wasOpen'>): void {
     const id = randomBytes(16).toString('hex')
     const beganMs = this.#deps.clock.nowMs()
-    const copy: Copy = { id, beganMs, state: 'starting', pid: 0, host: '', port: 0 }
+    const copy: Copy = {
+      id,
+      beganMs,
+      state: 'starting',
+      pid: 0,
+      host: '',
+      port: 0,
+      watch: new HangWatch(),
+      gone: new AbortController(),
+    }
     this.copy = copy
     const startTimeoutMs = terms.config.startTimeoutMs * this.#patience
     const wasOpen = this.failure !== undefined && this.failure.how === terms.openFailure
@@ -98,6 +117,20 @@ export class Seat {
     if (!this.copy) return
     this.copy.state = 'stopping'
     this.#deps.runner.stop(this.copy.id)
+  }
+
+  /** `ms` have passed. Probes a ready copy, and kills it if it hangs. */
+  watch(ms: number, { sendProxy, hangMs }: ProbeTerms): void {
+    if (!this.isReady || hangMs === undefined) return
+    const { id, host, port, watch, gone } = this.copy!
+    if (watch.age(ms))
+      void this.#deps
+        .untilAnswer({ host, port, sendProxy }, gone.signal, () => watch.onProgress())
+        .then(() => watch.onAnswer('probe'))
+    if (!watch.hangs(hangMs)) return
+    const how = `hung: it was killed after more than ${hangMs} ms without an answer (responseTimeoutMs)`
+    this.#onFailed(this.copy!, { how, output: '', wasKilled: false }, true)
+    this.#deps.runner.kill(id, how)
   }
 
   #eventsOf(copy: Copy): CopyEvents {
@@ -119,27 +152,30 @@ export class Seat {
         onChange()
       },
       gone: () => {
+        copy.gone.abort()
         this.copy = undefined
         onChange()
       },
     }
   }
 
-  #onFailed(copy: Copy, end: CopyEnd): void {
+  #onFailed(copy: Copy, end: CopyEnd, hasHung = false): void {
     const nowMs = this.#deps.clock.nowMs()
     const wasReady = copy.state === 'ready'
-    const delayMs = this.#backoff.delayMs(wasReady ? nowMs - copy.beganMs : 0)
+    const ranMs = copy.watch.hasServed ? Number.POSITIVE_INFINITY : nowMs - copy.beganMs
+    const pauseMs = this.#backoff.delayMs(wasReady ? ranMs : 0)
+    const delayMs = wasReady ? Math.min(pauseMs, CRASH_PAUSE_MS_MAX) : pauseMs
     copy.state = 'stopping'
     this.#dueMs = nowMs + delayMs
     this.#restarts++
-    this.#deps.onRestart()
+    this.#deps.onRestart(hasHung)
     if (!wasReady) {
       this.failure = end
       this.#patience = Math.min(PATIENCE_MAX, 2 * this.#patience)
     }
     // One kill may be an accident. Further kills come from the code, as when it uses up the memory.
     const isAccident = end.wasKilled && this.#restarts === 1
-    if (this.hasBeenReady && !isAccident) this.#onCrash(end)
+    if (this.hasBeenReady && !isAccident) this.#onCrash(end, hasHung)
     this.#deps.log.error({ copy: copy.pid, delayMs }, `a copy of the command ${end.how}`)
   }
 }

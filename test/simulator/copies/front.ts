@@ -19,6 +19,7 @@ class Shard {
   requests = 0
   readonly #world: CopyWorld
   readonly #front: string
+  readonly #answering = new Set<string>()
   readonly #responses = new Set<{ front: string; copy: string; sentMs: number }>()
 
   constructor(world: CopyWorld, front: string) {
@@ -42,7 +43,11 @@ class Shard {
     const workAt = (id: string): CopyWork => {
       const all = [...this.#responses].filter(({ copy }) => copy === id)
       const long = all.filter(({ sentMs }) => sentMs <= longMs).length
-      return { running: all.length, long, turns: noTurns() }
+      const { silence } = this.#world.programs.get(id)!
+      const movingMs =
+        silence?.kind === 'download' ? this.#world.clock.nowMs() - silence.sinceMs : 0
+      const hasAnswered = this.#answering.delete(id)
+      return { running: all.length, long, turns: noTurns(), hasAnswered, movingMs }
     }
     return Object.fromEntries(ids.map((id) => [id, workAt(id)]))
   }
@@ -73,6 +78,7 @@ class Shard {
       return
     }
     const response = { front: this.#front, copy: copy!, sentMs: clock.nowMs() }
+    if (!program.silence) this.#answering.add(copy!)
     this.#responses.add(response)
     program.responses.add(response)
     later(durationMs, () => this.#end(response))

@@ -16,6 +16,8 @@ const FINISH_MS = { urgent: 5_000, hurried: 1_000 }
 /** A wait may take this long beside the time of responses. */
 const PATIENCE_MS = 120_000
 
+const AVOIDED_MS = 10_000
+
 const nothing = (): void => undefined
 const log = { info: nothing, error: nothing, child: () => log } as unknown as Logger
 
@@ -42,7 +44,15 @@ export class SimNode {
     const finishTime = new FinishTime(clock, () => world.finishTimeoutMs)
     const onCut = (): void => world.count('cuts')
     this.copies = new Copies(
-      { runner: this.programs, finishTime, clock, log, onTurns: nothing, onCut },
+      {
+        runner: this.programs,
+        untilAnswer: this.programs.untilAnswer,
+        finishTime,
+        clock,
+        log,
+        onTurns: nothing,
+        onCut,
+      },
       {
         node: id,
         isDev: false,
@@ -66,8 +76,11 @@ export class SimNode {
     const list = await this.copies.answer(question)
     const { accepted, next } = this.copies
     const current = [accepted, next].map((set) => set?.codes.get(COMMAND)?.config)
-    for (const { id, isClosing } of list.copies) {
-      const { name, start } = this.#world.programs.get(id)!
+    for (const { id, isClosing, isNew, weight } of list.copies) {
+      const { name, start, silence } = this.#world.programs.get(id)!
+      const silentMs = silence ? this.#world.clock.nowMs() - silence.sinceMs : 0
+      if (this.#world.isQuiet && silentMs > AVOIDED_MS && weight > 0 && !isNew)
+        this.#world.violate(`C10 ${name} gets requests after ${Math.round(silentMs)} ms of silence`)
       if (!isClosing && !current.includes(start.config))
         this.#world.violate(`C8 ${name} gets requests although its code has been replaced`)
     }

@@ -1,10 +1,13 @@
-/** A model of the relay and its process groups. They are slow, fail to start, crash and ignore their signal. */
+/** A model of the relay and its process groups. They are slow, fail to start, crash, hang and ignore their signal. */
+import { realWorld, sleep } from '../../../src/base/world.ts'
 import type { CopyEvents, CopyStart } from '../../../src/node/commands/relay/relay-ipc.ts'
 import type { CopyRunner } from '../../../src/node/commands/relay-process.ts'
-import type { CopyWorld, NodeModel, Program } from './world.ts'
+import type { untilAnswer } from '../../../src/programs/knocking.ts'
+import { type CopyWorld, type NodeModel, type Program, RESPONSE_TIMEOUT_MS } from './world.ts'
 
 const START_MS_MAX = 3_000
 const STOP_TIMEOUT_MS = 5_000
+const SILENCE_MS = { hang: undefined, report: 58_000, queue: 85_000, download: 85_000 }
 
 export class Programs implements CopyRunner {
   readonly port = 0
@@ -54,7 +57,7 @@ export class Programs implements CopyRunner {
         return this.crash(program)
       program.state = 'ready'
       say(`${name} is ready`)
-      node.process.run(() => events.ready({ id, host: '127.0.0.1' }))
+      node.process.run(() => events.ready({ id, host: id }))
     })
   }
 
@@ -63,6 +66,40 @@ export class Programs implements CopyRunner {
     this.#world.say(`${program.name} gets its signal`)
     if (program.state === 'ready') this.#node.checkSignal(program)
     this.#end(program)
+  }
+
+  kill(id: string): void {
+    const { programs, clock, say, violate, count } = this.#world
+    const program = programs.get(id)!
+    const { kind = 'nothing', sinceMs = clock.nowMs() } = program.silence ?? {}
+    const silentMs = clock.nowMs() - sinceMs
+    say(`${program.name} is killed`)
+    count('hangs')
+    // Only its front knows of a download.
+    const isHung = kind === 'hang' || (kind === 'download' && !this.#world.isQuiet)
+    if (program.state === 'ready' && (!isHung || silentMs < RESPONSE_TIMEOUT_MS - 1_000))
+      violate(`C9 ${program.name} is killed after ${Math.round(silentMs)} ms of ${kind}`)
+    this.#end(program)
+  }
+
+  /** The host of a copy is its id. */
+  readonly untilAnswer: typeof untilAnswer = async ({ host }, signal, onProgress) => {
+    const program = this.#world.programs.get(host)!
+    while (program.silence && !signal.aborted) {
+      if (program.silence.kind === 'queue') onProgress()
+      await sleep(realWorld.clock, 500)
+    }
+  }
+
+  silence(kind: keyof typeof SILENCE_MS): void {
+    const { clock, say, count } = this.#world
+    const program = this.running.find(({ state, silence }) => state === 'ready' && !silence)
+    if (!program) return
+    say(`${program.name} is silent: ${kind}`)
+    count('silences')
+    program.silence = { kind, sinceMs: clock.nowMs() }
+    const ms = SILENCE_MS[kind]
+    if (ms !== undefined) clock.after(ms, () => Object.assign(program, { silence: undefined }))
   }
 
   crash(program: Program): void {

@@ -9,6 +9,8 @@
  * - C6: after the faults, exactly the copies of the accepted code run, and all fronts list them.
  * - C7: without faults, no request is refused, also when a release fails to start.
  * - C8: code that has been replaced gets no requests again.
+ * - C9: a copy is killed as hung only after `responseTimeoutMs` without a sign of work.
+ * - C10: without faults, fronts avoid a silent copy within 10 s.
  */
 
 import { isDeepStrictEqual } from 'node:util'
@@ -92,6 +94,7 @@ export class CopyRun {
       () => this.#drain(this.#nodes),
       () => this.#restart(this.#choose(this.#nodes), 'planned'),
       () => this.#replaceFront(),
+      async () => this.#silence(),
     ]
     world.hasFaults = !world.isQuiet
     const lanes = world.isQuiet ? [[deploy, deploy, deploy, ...upkeep]] : [[deploy], upkeep]
@@ -110,8 +113,14 @@ export class CopyRun {
     for (const node of this.#nodes) node.isDrained = false
     await sleep(world.clock, REST_MS / 2)
     await this.#catchUp()
-    await sleep(world.clock, world.finishTimeoutMs + REST_MS)
+    this.#silence()
+    await sleep(world.clock, Math.max(world.finishTimeoutMs, REST_MS / 2) + REST_MS)
     this.#checkAtRest()
+  }
+
+  #silence(): void {
+    const kind = this.#choose(['hang', 'report', 'queue', 'download'] as const)
+    this.#choose(this.#nodes).programs.silence(kind)
   }
 
   get #nodes(): SimNode[] {
@@ -328,7 +337,9 @@ export class CopyRun {
     const { violate } = this.#world
     const { command, copies } = this.#accepted.commands!.get(COMMAND)!
     for (const { id, programs } of this.#nodes) {
-      const found = programs.running.map(({ start, state }) => `${start.config.command} ${state}`)
+      const found = programs.running.map(
+        ({ start, state, silence }) => `${start.config.command} ${silence?.kind ?? state}`,
+      )
       if (!isDeepStrictEqual(found, Array(copies).fill(`${command} ready`)))
         violate(`C6 ${id} runs [${found}], and not ${copies} of ${command}`)
     }

@@ -9,6 +9,7 @@ import type { Network } from '../pushes/network.ts'
 import type { VirtualProcess } from '../runtime/process.ts'
 
 export const COMMAND = 'web'
+export const RESPONSE_TIMEOUT_MS = 60_000
 
 /** What programs and fronts need of a node. */
 export interface NodeModel {
@@ -27,6 +28,10 @@ export interface Program {
   readonly responses: Set<{ readonly front: string }>
   /** The fronts that had to be done with it when it got its signal. */
   doneFronts: readonly string[]
+  /** Set while it answers nothing. `report`: for less than the time limit. `queue`, `download`: for longer, with signs of work. */
+  silence?:
+    | { readonly kind: 'hang' | 'report' | 'queue' | 'download'; readonly sinceMs: number }
+    | undefined
   state: 'starting' | 'ready' | 'ending' | 'gone'
 }
 
@@ -55,7 +60,9 @@ export function releaseOf(name: string, lifecycle: string, copies: number): Conf
   return {
     codeRelease: name,
     commands,
-    routes: [],
+    routes: [{ upstreams: [], program: { name: COMMAND } }],
+    front: { responseTimeoutMs: RESPONSE_TIMEOUT_MS },
+    health: {},
     listeners: [],
     keys: [],
     jobs: { output: '/jobs' },

@@ -11,7 +11,7 @@ import { Program } from '../../../programs/program.ts'
 import { CopyOutput } from './copy-output.ts'
 import type { Firewall } from './firewall.ts'
 import { forgetGroup, recordedGroup, recordGroup } from './group-file.ts'
-import { freePort, isRefusing, readiness, whyNotListening } from './readiness.ts'
+import { freePort, isRefusing, readinessOf, whyNotListening } from './readiness.ts'
 import type { CopyEvents, CopyStart } from './relay-ipc.ts'
 
 const READY_POLL_MS = { connection: 25, path: 100 }
@@ -64,6 +64,13 @@ export class CopyProcess {
   stop(): void {
     this.address = undefined
     this.#over.abort()
+  }
+
+  /** The node has found that the copy hangs, so it would not act on its stop signal. */
+  kill(how: string): void {
+    this.#output.remark(`the copy ${how}`)
+    void this.program?.end()
+    this.stop()
   }
 
   async #run(): Promise<void> {
@@ -146,19 +153,22 @@ export class CopyProcess {
     for (let refusals = 0; refusals < REFUSALS.max;) {
       this.#judgePort(this.#isWide)
       await sleep(REFUSALS.intervalMs, undefined, { signal })
-      refusals = (await isRefusing(address)) ? refusals + 1 : 0
+      refusals = (await isRefusing({ ...address, sendProxy: this.#start.probe.sendProxy }))
+        ? refusals + 1
+        : 0
     }
     this.#fail('no longer listens on its port')
   }
 
   /** Resolves with the address on which the copy listens. */
   async #untilReady(): Promise<string> {
-    const { id, config, startTimeoutMs } = this.#start
+    const { id, startTimeoutMs } = this.#start
+    const readiness = readinessOf(this.#start, this.port)
     const { signal } = this.#over
     const beganMs = performance.now()
     for (let toldMs = beganMs; ;) {
       const leftMs = beganMs + startTimeoutMs - performance.now()
-      const { host, problem } = await readiness(config, this.port, Math.ceil(leftMs))
+      const { host, problem } = await readiness(Math.ceil(leftMs))
       if (host ?? problem) this.#judgePort(this.#isWide || (await listensBeyondLoopback(this.port)))
       if (host !== undefined) return host
       const why = (): string => problem ?? whyNotListening(this.program!.pid, this.port)

@@ -80,6 +80,7 @@ const methods = {
     listening ??= listen(place)
     copies.set(copy.id, new CopyProcess({ events, outbox, firewall, isTaken, listening }, copy))
   },
+  killCopy: ({ id, how }: { id: string; how: string }) => copies.get(id)?.kill(how),
   startJob: ({ job }: { job: JobStart }) => {
     jobs.set(job.id, new JobProcess(events, job))
     if (!leaseEnd) fence()

@@ -1,5 +1,6 @@
 /** What a node and its relay tell each other. The methods of the relay are in `main.ts`. */
 import type { LimitCount } from '../../../base/limits.ts'
+import type { ProbeTerms } from '../../../config/command-probes.ts'
 import type { CommandConfig } from '../../../config/schema/command.ts'
 import type { ProgramStart, ProgramUsage } from '../../../programs/program.ts'
 import type { PrintedLine } from '../../../wire/printed.ts'
@@ -10,6 +11,9 @@ export interface CopyStart {
   readonly config: CommandConfig
   readonly env: NodeJS.ProcessEnv
   readonly startTimeoutMs: number
+  readonly probe: ProbeTerms
+  /** It is the first copy of its seat with code that may be refused. */
+  readonly isNew: boolean
   /** Its folder is a release, which cannot be written. */
   readonly isPushed: boolean
   /** With `stop-first`: the file that names its group, and that may still name the group of its predecessor. */

@@ -1,0 +1,58 @@
+/**
+ * Probes a copy with a connection that ends before its request. The kernel accepts it, but only the program closes it.
+ * No handler runs for it, and servers do not log it.
+ */
+import { readFile } from 'node:fs/promises'
+import { connect } from 'node:net'
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { Address } from '../base/address.ts'
+import { ownProxyHeader, type ProxyVersion } from '../net/proxy-protocol.ts'
+import { LISTEN } from './listeners.ts'
+
+const REPEAT_MS = 4_000
+
+export interface Door extends Address {
+  readonly sendProxy: ProxyVersion | undefined
+}
+
+/** `broken`: the connection has failed or was reset. */
+export function knock({ host, port, sendProxy }: Door, signal: AbortSignal) {
+  const { promise, resolve } = Promise.withResolvers<'answered' | 'broken' | 'unanswered'>()
+  const socket = connect({ host, port, signal }, () =>
+    socket.end(ownProxyHeader(sendProxy, socket)),
+  )
+  for (const event of ['data', 'end']) socket.on(event, () => resolve('answered'))
+  socket.on('error', ({ code }: NodeJS.ErrnoException) =>
+    resolve(signal.aborted || code === 'ETIMEDOUT' ? 'unanswered' : 'broken'),
+  )
+  return promise
+}
+
+/** The first probe keeps its place in the queue of the program. Further ones follow, because a full queue drops it. */
+export async function untilAnswer(door: Door, signal: AbortSignal, onProgress: () => void) {
+  const over = new AbortController()
+  const knockUntil = (end: AbortSignal): Promise<unknown> =>
+    knock(door, end).then((result) => result === 'unanswered' || over.abort())
+  const end = AbortSignal.any([signal, over.signal])
+  void knockUntil(end)
+  let before: string[] | undefined
+  while (await sleep(REPEAT_MS, true, { signal: end }).catch(() => false)) {
+    void knockUntil(AbortSignal.timeout(REPEAT_MS))
+    const accepted = await acceptedBeforeQueue(door.port)
+    if (before && accepted?.some((inode) => !before!.includes(inode))) onProgress()
+    before = accepted
+  }
+}
+
+/**
+ * The connections that a program has accepted, if further ones wait for it. They show that a serial server works on
+ * requests whose clients have left. Undefined outside Linux.
+ */
+export async function acceptedBeforeQueue(port: number): Promise<string[] | undefined> {
+  const read = (table: string) => readFile(`/proc/net/${table}`, 'latin1').catch(() => '')
+  const own = new RegExp(`^ *\\d+: \\w+:0*${port.toString(16)} .*`, 'gim')
+  const lines = ((await read('tcp')) + (await read('tcp6'))).match(own) ?? []
+  const rows = lines.map((line) => line.trim().split(/\s+/))
+  const hasQueue = rows.some((row) => row[3] === LISTEN && !row[4]!.endsWith(':00000000'))
+  return hasQueue ? rows.map((row) => row[9]!) : undefined
+}
