@@ -152,3 +152,14 @@ await t.test('an undone change to `stop-first` ends when the old code serves aga
   await node.pass(200)
   t.ok(isSettled)
 })
+
+await t.test('a copy that has served starts again at once, however often', async (t) => {
+  const node = new TestNode()
+  for (let starts = 2; starts < 10; starts++) {
+    node.reportResponses()
+    node.endNewest({ wasKilled: false })
+    await node.pass(200)
+    t.equal(node.started.length, starts)
+    node.readyNewest()
+  }
+})
