@@ -67,7 +67,7 @@ function configure(backends: Record<string, object>): void {
         backend,
         ...(backend === 'named' && { host: 'shop.example' }),
       })),
-      { path: '/*', command: 'node web.js' },
+      { path: '/*', command: ['node', 'web.js'] },
     ],
     backends: Object.fromEntries(
       Object.entries(backends).map(([name, own]) => [name, { pin: 'n1', ...own }]),
