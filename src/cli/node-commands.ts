@@ -50,7 +50,14 @@ const COLUMNS: readonly Column<ClusterMember>[] = [
 ]
 
 export async function nodes(options: ReadOptions): Promise<void> {
-  const { members } = await withClient(options, (client) => client.call('cluster'))
+  const [cluster, statuses] = await withClient(options, (client) =>
+    Promise.all([client.call('cluster'), client.call('status').catch(() => [])]),
+  )
+  const members = cluster.members.map((member) => {
+    const { id, load } = member
+    const ofCopies = statuses.find((status) => status.id === id)?.copyRequests ?? 0
+    return { ...member, load: load && { ...load, requests: load.requests + ofCopies } }
+  })
   if (options.json) printJson(members)
   else print(table(COLUMNS, members.toSorted(byRoleAndId)))
 }

@@ -34,6 +34,7 @@ type OwnStatus = Pick<
   | 'processes'
   | 'sockets'
   | 'requestsPerSecond'
+  | 'copyRequests'
   | 'runningJobs'
   | 'storeOutage'
   | 'addresses'

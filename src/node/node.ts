@@ -17,6 +17,7 @@ import {
   commandNotes,
   isStarting,
 } from './commands/command-notes.ts'
+import { CopyRequests } from './copy-requests.ts'
 import type { NodeDeps, NodeInit } from './init.ts'
 import { recoveryFiles } from './ownership/recovery.ts'
 import { type NodeParts, nodeParts } from './parts.ts'
@@ -34,6 +35,7 @@ const STOP_CHECK_MS = 250
 export class Node {
   readonly #deps: NodeDeps
   readonly #init: NodeInit
+  readonly #copyRequests: CopyRequests
   readonly #parts: NodeParts
   /** The data port. */
   readonly #rpc: RpcServer
@@ -54,16 +56,20 @@ export class Node {
     const config = (): Config => this.#config
     const parts = nodeParts(deps, init, config, () => this.readFiles())
     this.#parts = parts
+    this.#copyRequests = new CopyRequests(deps.world.clock)
     this.#rpc = new RpcServer(
       {
-        handlers: rpcHandlers({
-          ...parts,
-          node: this,
-          store,
-          config,
-          restart: init.restart,
-          checkRestart: init.checkRestart,
-        }),
+        handlers: rpcHandlers(
+          {
+            ...parts,
+            node: this,
+            store,
+            config,
+            restart: init.restart,
+            checkRestart: init.checkRestart,
+          },
+          this.#copyRequests,
+        ),
         owners: ownerAnswers(parts),
         files: recoveryFiles(parts.recovery, world.clock),
         jobs: parts.jobs,
@@ -304,7 +310,7 @@ export class Node {
       ],
       // The notes about the cluster name the members.
       lastNotes: [hasOtherMap && 'it accepts no new workers until the cluster files are the same'],
-      requestsPerSecond: children.requestsPerSecond,
+      requestsPerSecond: children.requestsPerSecond + this.#copyRequests.perSecond,
       runningJobs: jobs.counts.running,
       ...(admission.draining && this.#isDrainedForRestart && { isDrainedForRestart: true }),
       ...(commitMs !== undefined && { commitMs }),
@@ -315,7 +321,10 @@ export class Node {
       ...(codeWarnings.length > 0 && { codeWarnings }),
       ...(lease.trouble !== undefined && { storeOutage: this.#parts.outage.status }),
       processes: [...this.#parts.oldProcesses.describe(children.infos), ...this.#parts.relay.infos],
-      ...(copies.infos.length > 0 && { copies: copies.infos }),
+      ...(copies.infos.length > 0 && {
+        copies: copies.infos,
+        copyRequests: this.#copyRequests.inFlight,
+      }),
     })
   }
 

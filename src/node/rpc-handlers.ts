@@ -2,6 +2,7 @@
 import type { WorkerId } from '../base/identity.ts'
 import { JOBS_LIMIT_MAX, jobId } from '../wire/job.ts'
 import type { Rpc } from '../wire/rpc.ts'
+import type { CopyRequests } from './copy-requests.ts'
 import {
   type CallDeps,
   operationHandlers,
@@ -25,7 +26,7 @@ export function ownerAnswers({ ownership, admission }: NodeParts): OwnerAnswers 
   }
 }
 
-export function rpcHandlers(deps: CallDeps): RpcHandlers {
+export function rpcHandlers(deps: CallDeps, copyRequests: CopyRequests): RpcHandlers {
   return {
     ...operationHandlers(deps),
     ping: async () => deps.outage.report,
@@ -45,7 +46,10 @@ export function rpcHandlers(deps: CallDeps): RpcHandlers {
       deps.releases.keep(workerId(params))
       return {}
     },
-    copies: (question) => deps.copies.answer(question),
+    copies: (question) => {
+      copyRequests.add(question)
+      return deps.copies.answer(question)
+    },
     hanging: async () => deps.deploy.evidence,
     printed: async (params) => deps.printed.find(params),
     frontnotes: async ({ known }) => {

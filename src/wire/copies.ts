@@ -43,6 +43,9 @@ export interface CopyList {
 }
 
 export interface CopyWork {
+  /** Requests and connections since the last report, and those in flight that are not endless. Absent: the front is of 0.9.0. */
+  readonly begun?: number
+  readonly open?: number
   /** Responses and TCP connections, and the WebSockets that have just been asked to close. */
   readonly running: number
   /** Those that have run for `LONG_RESPONSE_MS`, without WebSockets and the event streams of a GET. */

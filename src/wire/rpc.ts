@@ -409,8 +409,10 @@ export interface NodeStatusInfo {
   readonly mapEpoch: number
   /** The pushed release that it serves. Null: it serves none. Absent: it runs 0.9.0. */
   readonly release?: string | null
-  /** Recent rate of task requests and worker turns; absent for a front. */
+  /** Recent rate of requests to tasks and copies, and of worker turns; absent for a front. */
   readonly requestsPerSecond?: number
+  /** Requests in flight at its copies. Placement does not price them, so its load lacks them. */
+  readonly copyRequests?: number
   /** Jobs that run there; absent for a front. */
   readonly runningJobs?: number
   /** Of a node: the median time of its commits in the last seconds. Absent: it had none. */

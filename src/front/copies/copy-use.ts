@@ -30,12 +30,14 @@ export class CopyUse {
   readonly #dismissedMs = new WeakMap<CopyClient, number>()
   readonly #movedBytes = new WeakMap<CopyClient, number>()
   #turns = noTurns()
+  #begun = 0
   #hasAnswered = false
   #suspect: { readonly client: CopyClient | undefined; readonly atMs: number } | undefined
 
   begin(client: CopyClient): void {
     client.copyProgress = 'sent'
     this.#clients.add(client)
+    this.#begun++
   }
 
   /** `status`: 0 if the attempt has failed without a response. */
@@ -77,16 +79,24 @@ export class CopyUse {
   }
 
   dismissAll(): void {
-    for (const client of Array.from(this.#clients)) {
-      if (!client.isEndless || this.#dismissedMs.has(client)) continue
-      this.#dismissedMs.set(client, cachedNowMs())
-      client.dismiss()
-    }
+    for (const client of this.undismissed) this.dismiss(client)
+  }
+
+  /** The endless clients that have not been asked to close. */
+  get undismissed(): CopyClient[] {
+    return [...this.#clients].filter((client) => client.isEndless && !this.#dismissedMs.has(client))
+  }
+
+  dismiss(client: CopyClient): void {
+    this.#dismissedMs.set(client, cachedNowMs())
+    client.dismiss()
   }
 
   take(): CopyWork {
     const nowMs = cachedNowMs()
     const work = {
+      begun: this.#begun,
+      open: 0,
       running: 0,
       long: 0,
       turns: this.#turns,
@@ -102,6 +112,7 @@ export class CopyUse {
       }
       if (nowMs - (this.#dismissedMs.get(client) ?? nowMs) < CLOSE_MS) work.running++
       if (ageMs >= LONG_RESPONSE_MS && !client.isEndless) work.long++
+      if (!client.isEndless) work.open++
       const { movedBytes } = client
       if (movedBytes === (this.#movedBytes.get(client) ?? 0)) continue
       this.#movedBytes.set(client, movedBytes)
@@ -109,6 +120,7 @@ export class CopyUse {
     }
     this.#hasAnswered = false
     this.#turns = noTurns()
+    this.#begun = 0
     return work
   }
 

@@ -24,6 +24,8 @@ export async function sumOfShards(
     const sum = work[id] ?? { running: 0, long: 0, turns: noTurns() }
     addTurns(sum.turns, more.turns)
     work[id] = {
+      begun: (sum.begun ?? 0) + (more.begun ?? 0),
+      open: (sum.open ?? 0) + (more.open ?? 0),
       running: sum.running + more.running,
       long: sum.long + more.long,
       turns: sum.turns,

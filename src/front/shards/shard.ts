@@ -142,6 +142,7 @@ export class Shard {
       config.balance,
     )
     this.#balancing.upstreams.setRules(config.outliers, config.health)
+    this.#balancing.upstreams.dismissals.spreadMs = config.front.handoverSpreadMs
     this.#index = setup.shard
     this.#shardCount = setup.shardCount
     this.#sessions = new ClientSessions(
@@ -467,6 +468,7 @@ export class Shard {
     const backends = backendsIn(table, config.listeners)
     try {
       this.#balancing.upstreams.setRules(config.outliers, config.health)
+      this.#balancing.upstreams.dismissals.spreadMs = config.front.handoverSpreadMs
       const { upstreamTls } = config
       const wanted = upstreamsOf(table, config.listeners)
       // The old upstreams stay until the listeners have changed.

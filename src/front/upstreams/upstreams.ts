@@ -9,6 +9,7 @@ import { Machine } from '../../placement/machine.ts'
 import type { RequestChooser, TargetHealth } from '../../placement/request-chooser.ts'
 import type { CopyWork } from '../../wire/copies.ts'
 import { CopyUse } from '../copies/copy-use.ts'
+import { Dismissals } from '../copies/dismissals.ts'
 import { type KnownCopies, NO_COPIES } from '../copies/known-copies.ts'
 import type { Meters, TargetMeter } from '../metrics/meters.ts'
 import type { Target } from '../plan/target.ts'
@@ -213,6 +214,7 @@ export class Upstreams {
   readonly #counts: UpstreamsDeps['counts']
   readonly #capacities: UpstreamsDeps['capacities']
   readonly counted: Outcomes
+  readonly dismissals = new Dismissals()
   #rules: InRowLimits = { consecutive5xx: 0, consecutiveGateway: 0 }
   #addresses: readonly UpstreamAddress[] = []
   #removed: readonly UpstreamAddress[] = []
@@ -343,18 +345,29 @@ export class Upstreams {
 
   /** Counts the work at these copies. `onClosing`: gets each of them that takes no more requests. */
   takeWork(ids: readonly string[], onClosing: (id: string) => void): Record<string, CopyWork> {
+    this.#dismissClosing()
     const work: Record<string, CopyWork> = {}
     for (const { copy } of [...this.#copies.servers.values()].flat()) {
       // A renamed command has its copy under both names.
       if (!ids.includes(copy.id) || copy.id in work) continue
       const use = this.#uses.get(copy.id)!
-      if (copy.isClosing) {
-        use.dismissAll()
-        onClosing(copy.id)
-      }
+      if (copy.isClosing) onClosing(copy.id)
       work[copy.id] = use.take()
     }
     return work
+  }
+
+  #dismissClosing(): void {
+    const spread: CopyUse[] = []
+    for (const servers of this.#copies.servers.values()) {
+      const closing = servers.flatMap(({ copy }) =>
+        copy.isClosing ? this.#uses.get(copy.id)! : [],
+      )
+      // Without another copy, all requests wait until these have ended.
+      if (closing.length === servers.length) for (const use of closing) use.dismissAll()
+      else spread.push(...closing)
+    }
+    this.dismissals.step(spread, performance.now())
   }
 
   /** Whether the command has no copy now, but will soon have one. */
