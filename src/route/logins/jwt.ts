@@ -99,7 +99,7 @@ type JwtConfig = Exclude<z.output<ReturnType<typeof jwtSchema>>, unknown[]>
 export function checkJwt(jwt: JwtConfig | JwtConfig[], problems: RouteProblems): void {
   for (const [index, config] of [jwt].flat().entries()) {
     const at = Array.isArray(jwt) ? ['auth', 'jwt', index] : ['auth', 'jwt']
-    if (lacksAudience(config)) {
+    if ((config.audience ?? config.claims?.['aud']) === undefined && !config.anyAudience) {
       problems.addUnlessStored(
         at,
         'has no `audience`, so Aries cannot tell the tokens for this service from those for other services; write the `aud` of your tokens as `audience`, or `anyAudience: true` to accept them all',
@@ -123,10 +123,6 @@ export function checkJwt(jwt: JwtConfig | JwtConfig[], problems: RouteProblems):
       )
     }
   }
-}
-
-function lacksAudience({ audience, anyAudience, claims }: JwtConfig): boolean {
-  return (audience ?? claims?.['aud']) === undefined && !anyAudience
 }
 
 const require = createRequire(import.meta.url)
@@ -215,9 +211,6 @@ export class JwtAuth implements Auth {
           : `the token is not valid: ${(thrown as Error).message}`
       return invalidToken(why)
     }
-    // Only a stored release lacks it. A service that `aud` does not name must reject the token (RFC 7519 §4.1.3).
-    if (payload.aud !== undefined && lacksAudience(config))
-      return invalidToken('the token names an audience (aud), and the route has no `audience`')
     for (const [name, wanted] of Object.entries(claims)) {
       if (valuesOf(payload, name).includes(wanted)) continue
       const error = new AriesError(
