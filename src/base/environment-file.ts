@@ -51,24 +51,16 @@ export function follow(names: readonly string[]): void {
   if (names.length > 0) process.env[FOLLOWED] = names.join()
 }
 
-let given: Record<string, string | undefined> = {}
-
-/** Sets values of `followedValues` that this process has not got as variables. */
-export function giveValues(values: typeof given): void {
-  given = values
-}
-
-/** Reads the values that the followed variables have in the file now. Only the given ones if the file cannot be read. */
+/** Reads the values that the followed variables have in the file now. Empty if the file cannot be read. */
 export function followedValues(): Record<string, string | undefined> {
   const { [ENVIRONMENT_FILE]: file, [FOLLOWED]: names } = process.env
-  if (!file || !names) return given
+  if (!file || !names) return {}
   try {
     const values = valuesIn(decodeText(readFileSync(file)))
-    const now = names
-      .split(',')
-      .map((name) => [name, cleanValue(values[name] ?? '') || given[name]])
-    return { ...given, ...Object.fromEntries(now) }
+    return Object.fromEntries(
+      names.split(',').map((name) => [name, cleanValue(values[name] ?? '')]),
+    )
   } catch {
-    return given
+    return {}
   }
 }

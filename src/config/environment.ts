@@ -115,7 +115,7 @@ export function isFromEnvironmentFile(name: string): boolean {
   return exportedNow()?.values[name] !== undefined
 }
 
-/** The variables of a new process that runs the code of users: as a new start of the service would set them. See `withoutSecrets`. */
+/** The variables of a new process that runs the code of users: as a new start of the service would set them. See `withoutKey`. */
 export function environmentForCode({
   cwd,
   nodeEnv = 'production',

@@ -70,7 +70,9 @@ export const commandSchema = z.strictObject({
   stopSignal: z
     .enum(STOP_SIGNALS)
     .default('SIGTERM')
-    .describe('The signal that all processes of an old copy get when its responses have ended.'),
+    .describe(
+      'The signal that the program of an old copy gets, once, when its responses have ended.',
+    ),
   stopTimeoutMs: ms
     .default(30_000)
     .describe('Time in milliseconds after `stopSignal` at which the processes are killed.'),
