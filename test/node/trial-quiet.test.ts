@@ -94,7 +94,10 @@ const undoneOf = (story: Story): number => SEEDS.filter((seed) => run(seed, stor
 
 for (const program of PROGRAMS) {
   t.test(`a ${program} that fails every request is undone`, async (t) => {
-    t.equal(undoneOf({ program, fails: ({ side }) => side === 'new' }), SEEDS.length)
+    const ends = SEEDS.map((seed) => run(seed, { program, fails: ({ side }) => side === 'new' }))
+    t.ok(ends.every(({ finding }) => finding))
+    const medianMs = ends.map(({ endMs }) => endMs).sort((a, b) => a - b)[SEEDS.length / 2]!
+    t.ok(medianMs < 60_000, `after ${medianMs} ms`)
   })
 
   t.test(`a ${program} that has always failed some requests is accepted`, async (t) => {

@@ -12,7 +12,7 @@ import type { Side } from '../../wire/trial.ts'
 const WORKERS_SURPRISE = 8
 const BAD_WORKERS_MIN = 3
 /** Fewer bad turns never convict, nor do those of a shorter time. */
-const BAD_TURNS_MIN = 10
+export const BAD_TURNS_MIN = 10
 const LASTING_MS = 5_000
 const BAD_ROUNDS_MIN = 5
 /** How often a group of suspects must do as its code predicts: well with the old code, badly with the new. */

@@ -172,9 +172,13 @@ export class Verdict {
 
   placements(nowMs: number): Placements {
     const failing = [...this.#outages].flatMap(([group, { isAlone }]) =>
-      !isAlone && group.outage.lacksOldAnswers ? group : [],
+      !isAlone && group.outage.awaitedSide === 'old' ? group : [],
     )
-    return placementsOf(this.#all, failing, nowMs)
+    // A probe would take half of the few requests away from the new code.
+    const probed = this.#all.filter(
+      (group) => !this.#outages.has(group) || group.outage.awaitedSide !== 'new',
+    )
+    return placementsOf(probed, failing, nowMs)
   }
 
   get missingWorkers(): string[] {
