@@ -22,6 +22,7 @@ import { Deploy } from './deploy/deploy.ts'
 import { FailedTurns } from './deploy/failed-turns.ts'
 import { SlowTurnHistory } from './deploy/hanging.ts'
 import { NewerCode } from './deploy/newer-code.ts'
+import { PinGuard } from './deploy/pin-guard.ts'
 import { Runs } from './deploy/runs.ts'
 import { Drain } from './drain.ts'
 import type { NodeDeps, NodeInit } from './init.ts'
@@ -212,9 +213,10 @@ export function nodeParts(
     finishTime,
     isPressed: () => memory.note !== undefined || sickLeave.isOut || admission.stopping,
   })
+  const otherNameOf = (name: string) => copies.all.findLast((code) => code.name === name)?.otherName
   const copies: Copies = new Copies(
     {
-      runner: relay,
+      runner: new PinGuard({ runner: relay, peers, member, clock }, { node, otherNameOf }),
       untilAnswer,
       finishTime,
       clock,

@@ -358,6 +358,8 @@ export interface CommandFacts {
   readonly isAdded: boolean
   /** Its old copies do not run beside the new ones. */
   readonly stopsFirst: boolean
+  /** Only the old code has copies on the node. */
+  readonly hasMovedAway?: boolean
 }
 
 /** What a node knows when it has started the new code. */

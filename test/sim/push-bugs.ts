@@ -53,4 +53,16 @@ export const PUSH_BUGS: readonly Bug[] = [
     in: 'CheckStages.staged',
     instead: 'async () => {}',
   },
+  {
+    name: 'a pinned copy starts without a look at the other nodes',
+    file: 'node/deploy/pin-guard.ts',
+    in: 'PinGuard.#copiesElsewhere',
+    instead: 'async () => []',
+  },
+  {
+    name: 'a renamed command counts as another program',
+    file: 'config/command-changes.ts',
+    in: 'isRenamed',
+    instead: '() => false',
+  },
 ]

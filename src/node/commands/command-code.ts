@@ -1,5 +1,6 @@
 /** One generation of one command on this node: its seats, and how its copies have fared. */
 import { dirname, join } from 'node:path'
+import { isRenamed } from '../../config/command-changes.ts'
 import { devNodeOf } from '../../config/command-line.ts'
 import { type ProbeTerms, probeTermsOf } from '../../config/command-probes.ts'
 import type { CommandConfig } from '../../config/schema/command.ts'
@@ -38,9 +39,11 @@ export class CommandCode {
   readonly seats: readonly Seat[]
   /** Whether the code is being taken back, or is replaced by a rollback. */
   isUrgent = (): boolean => false
+  /** The name of the program before or after a rename. Routes of that name reach its copies, too. */
+  otherName: string | undefined
   readonly #deps: SeatDeps
   readonly #node: string
-  readonly #release: Pick<Config, 'codeStart' | 'secretVariables' | 'release' | 'jobs'>
+  readonly #release: Config
   /** Why its first copies must not be open to other machines. */
   readonly #guard: string | undefined
   readonly #crashes: (CopyEnd & {
@@ -85,6 +88,23 @@ export class CommandCode {
 
   get name(): string {
     return this.config.name
+  }
+
+  get names(): string[] {
+    return this.otherName === undefined ? [this.name] : [this.name, this.otherName]
+  }
+
+  /** Finds out whether it is the earlier code under a new name. */
+  follow(earlier: CommandCode): void {
+    const of = (code: CommandCode) => ({ config: code.config, all: code.#release })
+    if (isRenamed(of(this), of(earlier)))
+      [this.otherName, earlier.otherName] = [earlier.name, this.name]
+    else if (earlier.otherName === this.name) earlier.otherName = undefined
+  }
+
+  /** The code of its program among these. */
+  among(codes: ReadonlyMap<string, CommandCode> | undefined): CommandCode | undefined {
+    return this.names.map((name) => codes?.get(name)).find(Boolean)
   }
 
   get hasCopies(): boolean {

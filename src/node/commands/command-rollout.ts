@@ -28,17 +28,22 @@ export class CommandRollout {
   }
 
   get facts(): CommandFacts[] {
-    return this.#fresh.map(({ name, seats }) => ({
+    return this.#fresh.map(({ name, names, seats }) => ({
       name,
       copies: seats.length,
-      isAdded: !this.#old.some((old) => old.name === name),
+      isAdded: !this.#old.some((old) => names.includes(old.name)),
+      hasMovedAway:
+        seats.length === 0 &&
+        this.#old.some((old) => names.includes(old.name) && old.seats.length > 0),
       stopsFirst: this.#copies.stopsFirst(name),
     }))
   }
 
   /** The recent requests of the old code that will not run beside the new code. */
   get pasts(): Tally[] {
-    return this.#old.filter(({ name }) => this.#copies.stopsFirst(name)).map(({ past }) => past)
+    return this.#old
+      .filter(({ name }) => this.#copies.stopsFirst(name))
+      .map((old) => ({ ...old.past, name: old.among(this.#next.codes)!.name }))
   }
 
   /** Undefined: the new code has no command. */
@@ -65,7 +70,8 @@ export class CommandRollout {
       if (code) codes.set(name, code)
     }
     this.#fresh = [...codes.values()].filter((code) => code.generation === generation)
-    this.#old = this.#fresh.flatMap(({ name }) => copies.accepted.codes.get(name) ?? [])
+    for (const { otherName } of this.#fresh) if (otherName) codes.delete(otherName)
+    this.#old = this.#fresh.flatMap((code) => code.among(copies.accepted.codes) ?? [])
     copies.next = Object.assign(this.#next, { codeRelease: config.codeRelease })
     await this.#untilReady()
   }
@@ -113,9 +119,7 @@ export class CommandRollout {
 
   /** The old code, and the code before it that still has copies. */
   get #earlier(): CommandCode[] {
-    const isEarlier = (code: CommandCode): boolean =>
-      this.#fresh.some((fresh) => fresh !== code && fresh.name === code.name)
-    return this.#copies.all.filter(isEarlier)
+    return this.#fresh.flatMap((fresh) => this.#copies.othersOf(fresh))
   }
 
   async #untilReady(): Promise<void> {

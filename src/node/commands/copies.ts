@@ -67,6 +67,8 @@ export class Copies {
   readonly #fronts: AskingFronts
   /** With the code that has only copies that are ending. */
   readonly #all = new Set<CommandCode>()
+  /** A later deploy may bring such a command back under another name. */
+  readonly #removed = new Map<string, CommandCode>()
   /** Set while the node is drained: the first version of the list that says so, and the commands that have left. */
   #drain: { readonly version: number; readonly left: Set<string> } | undefined
   /** `leaving` is like a drain. From `ending` on, no copy is wanted. */
@@ -122,20 +124,29 @@ export class Copies {
       this.restarts.set(name, { all: all + 1, hangs: hangs + Number(hasHung) })
     }
     const deps = { ...this.#deps, onChange: () => this.round(), onRestart }
-    return new CommandCode(deps, this.#init, source)
+    const code = new CommandCode(deps, this.#init, source)
+    for (const earlier of [...this.#removed.values(), ...this.#all]) code.follow(earlier)
+    return code
   }
 
   /** Whether the old and the new copies of the command must not run together. */
   stopsFirst(name: string): boolean {
     const codes = [...this.all, this.next?.codes.get(name)]
-    return codes.some((code) => code?.name === name && code.config.lifecycle === 'stop-first')
+    return codes.some(
+      (code) => code?.names.includes(name) && code.config.lifecycle === 'stop-first',
+    )
+  }
+
+  /** The other generations of its program. */
+  othersOf(code: CommandCode): CommandCode[] {
+    return this.all.filter((other) => other !== code && code.names.includes(other.name))
   }
 
   isWanted(code: CommandCode): boolean {
     const { name } = code
     const { accepted, next } = this
     if (this.#phase === 'ending' || this.#drain?.left.has(name)) return false
-    const [old, fresh] = [accepted.codes.get(name), next?.codes.get(name)]
+    const [old, fresh] = [code.among(accepted.codes), code.among(next?.codes)]
     if (code !== old && code !== fresh) return false
     if (fresh === undefined || fresh === old || !this.stopsFirst(name)) return true
     return next!.isSwitched === (code === fresh)
@@ -260,13 +271,14 @@ export class Copies {
   #followConfig(): void {
     const config = this.#init.config()
     const { codes, generation, codeRelease } = this.accepted
-    for (const name of codes.keys()) if (!config.commands?.has(name)) codes.delete(name)
+    for (const [name, code] of codes)
+      if (!config.commands?.has(name) && codes.delete(name)) this.#removed.set(name, code)
     if (config.codeRelease !== codeRelease) return
     for (const [name, command] of config.commands ?? []) {
       const known = codes.get(name)?.config
       const isChanged = this.#init.isDev && !isDeepStrictEqual(known, command)
       const source = { config: command, generation, all: config, isNew: config.isNew === true }
-      if (!known || isChanged) codes.set(name, this.codeOf(source))
+      if ((!known || isChanged) && !command.isRemoved) codes.set(name, this.codeOf(source))
     }
   }
 
@@ -291,8 +303,7 @@ export class Copies {
   }
 
   #hasPredecessor(code: CommandCode): boolean {
-    const isOther = (other: CommandCode): boolean => other !== code && other.name === code.name
-    return this.stopsFirst(code.name) && this.all.some((other) => isOther(other) && other.hasCopies)
+    return this.stopsFirst(code.name) && this.othersOf(code).some(({ hasCopies }) => hasCopies)
   }
 
   #close(code: CommandCode, seat: Seat): void {
@@ -302,7 +313,7 @@ export class Copies {
     const nowMs = this.#deps.clock.nowMs()
     // The time for responses counts from the beginning of a stop, as the limit of a service manager does.
     copy.unwantedMs ??= this.#leftMs ?? nowMs
-    const others = this.all.filter((other) => other !== code && other.name === code.name)
+    const others = this.othersOf(code)
     const isAwaited = this.stopsFirst(code.name) && others.some((other) => this.isWanted(other))
     const isLast = this.#phase === 'ending' && !this.#drain?.left.has(code.name)
     const isAccepted = this.accepted.codes.get(code.name) === code
@@ -340,15 +351,17 @@ export class Copies {
 
   #list(): Omit<CopyList, 'version' | 'network'> {
     const copies = this.all.flatMap((code) =>
-      code.seats.flatMap((seat) => (seat.isReady ? this.#listed(code, seat) : [])),
+      code.seats.flatMap((seat) =>
+        seat.isReady ? code.names.map((command) => ({ ...this.#listed(code, seat), command })) : [],
+      ),
     )
     // New code that fails to start is given up, and the accepted code then serves again.
     const hasFailed = ({ failure }: Seat, code: CommandCode): boolean =>
-      failure !== undefined && (this.accepted.codes.get(code.name) ?? code) === code
+      failure !== undefined && (code.among(this.accepted.codes) ?? code) === code
     const namesWith = (holds: typeof hasFailed): string[] =>
       this.all
         .filter((code) => this.isWanted(code) && code.seats.some((seat) => holds(seat, code)))
-        .map(({ name }) => name)
+        .flatMap(({ names }) => names)
     // The node may be restarting, and can return only when its copies have ended.
     const ending =
       this.#phase === 'ending'
@@ -362,7 +375,7 @@ export class Copies {
     }
   }
 
-  #listed(code: CommandCode, { copy, index }: Seat): ListedCopy {
+  #listed(code: CommandCode, { copy, index }: Seat): Omit<ListedCopy, 'command'> {
     const { id, host, port, closedMs, watch } = copy!
     const { name, generation } = code
     const fresh = this.next?.codes.get(name)
@@ -374,7 +387,6 @@ export class Copies {
     const isSilent = watch.isSilent && !(isCompared && code === fresh)
     return {
       id,
-      command: name,
       seat: `${this.#init.node}/${generation}/${index}`,
       host,
       port,

@@ -11,6 +11,7 @@
  * has no way back, so commands with `stop-first` show in the stage `copies-first` that they start, before the first share.
  */
 import {
+  type CommandFacts,
   isAtLeast,
   type NodeReport,
   type Plan,
@@ -107,9 +108,19 @@ export function heldNodes(info: TrialInfo, reports: ReadonlyMap<string, NodeRepo
   const started = nodes
     .flatMap((node) => (due.includes(node) ? [] : (reports.get(node)!.release?.commands ?? [])))
     .flatMap(({ name, copies }) => (copies > 0 ? name : []))
-  const isUntried = commands.some(({ name, stopsFirst }) => stopsFirst && !started.includes(name))
-  if (isUntried && !isUrgent(info)) return due.slice(1)
+  const has = (node: string, holds: (command: CommandFacts) => boolean): boolean =>
+    reports.get(node)!.release?.commands.some(holds) === true
+  // The copy on the new node waits for the end of the copy on the old node.
+  const mayWait = (node: string): boolean =>
+    !has(node, (each) => each.stopsFirst && each.hasMovedAway === true)
+  const isUntried = ({ name, stopsFirst }: CommandFacts): boolean =>
+    stopsFirst && !started.includes(name)
+  if (commands.some(isUntried) && !isUrgent(info)) {
+    const first =
+      due.find((node) => has(node, (each) => each.copies > 0 && isUntried(each))) ?? due[0]
+    return due.filter((node) => node !== first && mayWait(node))
+  }
   if (stage === 'copies-first') return []
   // The warm pools take the requests that the cold pools cannot.
-  return hasHeavyTasks ? due.slice(Math.max(1, Math.floor(nodes.length / 2))) : []
+  return hasHeavyTasks ? due.slice(Math.max(1, Math.floor(nodes.length / 2))).filter(mayWait) : []
 }

@@ -39,7 +39,10 @@ export class Staging {
   running(role: Reached['role'], holds: (findings: Findings) => boolean = () => true): Reached[] {
     return this.cluster.members.filter((member) => {
       const findings = this.findings.get(member)!
-      return member.role === role && !member.state.isWaiting && !findings.leaves && holds(findings)
+      // A node that leaves has to end its copy first, or the copy on the new node would never start.
+      const stays =
+        !findings.leaves || findings.movedCommands?.some(({ from }) => from.includes(member.id))
+      return member.role === role && !member.state.isWaiting && stays && holds(findings)
     })
   }
 

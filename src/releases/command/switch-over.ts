@@ -101,6 +101,13 @@ export class SwitchOver {
     }
     for (const line of isTrial(terms) ? acceptedLines(info) : reportLines(comparedReports(info)))
       this.#remark(line)
+    for (const { name, from } of staging.findings.get(nodes[0]!)?.movedCommands ?? []) {
+      const absent = from.filter((node) => !cluster.members.some(({ id }) => id === node))
+      if (absent.length === 0) continue
+      this.#remark(
+        `warning: ${absent.join(', ')} did not answer, so the command ${name} has started without waiting for its old copy there; if that machine is only cut off, the program runs twice until the machine is back`,
+      )
+    }
     if (isTrial(terms)) this.#tried = nodes.filter((node) => cluster.members.includes(node))
   }
 

@@ -6,6 +6,7 @@ import { entryUrl } from '../../base/child-process.ts'
 import { toAriesError } from '../../base/errors.ts'
 import { folderProblem } from '../../base/files.ts'
 import type { Logger } from '../../base/log.ts'
+import { movedCommands } from '../../config/command-changes.ts'
 import { ConfigDocument } from '../../config/document.ts'
 import { currentEnvironment, environmentEdits } from '../../config/environment.ts'
 import { projectFolderOf } from '../../config/find.ts'
@@ -134,6 +135,7 @@ async function examine(check: Check): Promise<Checked> {
     addsModules,
     removesClasses: [...(before?.classes.keys() ?? [])].some((name) => !config.classes.has(name)),
     replacedClasses: before && !check.isRollback ? replacedClasses(before, config) : undefined,
+    movedCommands: before && movedCommands(before, config),
     trialMs: config.deploy.trialMs,
     rollout: 'parallel' as const,
     beforeProblem: role === 'node' ? await beforeProblemOf(config) : undefined,

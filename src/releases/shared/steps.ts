@@ -8,6 +8,7 @@ import type { TrafficCounts } from '../../admin/traffic-info.ts'
 import { AriesError, fromBody } from '../../base/errors.ts'
 import { adminTokens } from '../../base/keys.ts'
 import { Agent } from '../../base/undici.ts'
+import type { CommandMove } from '../../config/command-changes.ts'
 import type { BeforePlace } from '../../config/linked-folders.ts'
 import type { StopPhase } from '../../member/release-follower.ts'
 import { adminConnector, UNKNOWN_KEY } from '../../wire/admin-connector.ts'
@@ -103,6 +104,8 @@ export interface Findings {
   readonly removesClasses?: boolean
   /** Set if the push both removes and adds classes, as the rename of a module does. */
   readonly replacedClasses?: { removed: string[]; added: string[] } | undefined
+  /** The pinned commands with `stop-first`. */
+  readonly movedCommands?: readonly CommandMove[] | undefined
   /** Why this node cannot run `push.before`. */
   readonly beforeProblem?: string | undefined
   /** See `placeOfBefore`. */

@@ -18,6 +18,8 @@ export interface Release {
   /** How its `push.before` ends, and after which time. Undefined: it has none. */
   readonly before?: { readonly exitCode: number; readonly durationMs: number } | undefined
   readonly hasCheck?: boolean
+  /** A command with `stop-first`. */
+  readonly clock?: { readonly name: string; readonly pin: string } | undefined
   /** `push.check` fails while a front or a pool serves this release. */
   readonly isWrong?: boolean
 }
@@ -41,8 +43,14 @@ export class Catalog {
 }
 
 /** The part of a configuration that pushes and deploys read. */
-export function configOf(release: string): Config {
+export function configOf({ name: release, clock }: Release): Config {
+  const settings = { command: 'clock', lifecycle: 'stop-first', copies: 1, startTimeoutMs: 60_000 }
+  const command = clock && { ...settings, name: clock.name, pin: [clock.pin], cwd: `/${release}` }
   return {
+    ...(command && { commands: new Map([[command.name, command]]) }),
+    routes: [],
+    listeners: [],
+    jobs: { output: '/jobs' },
     release,
     codeRelease: release,
     codeStart: {},

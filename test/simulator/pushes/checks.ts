@@ -11,6 +11,7 @@
  * - P8: two runs of `push.before` never overlap, and no release has a second run. `jobs.ts` checks that at each start.
  * - P9: a push with `push.before` is accepted only after that has succeeded, unless the push skips it.
  * - P10: without faults, a check that has passed first undoes a wrong release, unless that has migrated states. It undoes no other release.
+ * - P11: a pinned command with `stop-first` never runs twice unless nodes have been cut off (`clock.ts`). At rest, it runs where the accepted release says.
  */
 import { isDeepStrictEqual } from 'node:util'
 import { type Ledger, outcomeWithoutCommand } from '../../../src/releases/shared/ledger.ts'
@@ -39,7 +40,7 @@ export function whyNotAtRest(world: PushWorld<Machine>): string | undefined {
   const members = membersOf(world)
   if (members.length < machines.size) return 'a member does not start'
   const { ledger } = members[0]!.follower
-  const { code } = catalog.get(ledger.accepted)
+  const { code, clock } = catalog.get(ledger.accepted)
   const isRunnable = hasRunnableCode(world)
   for (const { id, follower, config, node } of members) {
     if (follower.ledger.version !== ledger.version) return `${id} has an older or newer ledger`
@@ -53,6 +54,9 @@ export function whyNotAtRest(world: PushWorld<Machine>): string | undefined {
     for (const process of [node.hosts.current, node.pools.current])
       if (process?.release.code !== code) return `${id} runs ${Number(process?.release.name)}`
   }
+  const wanted = clock ? [{ name: clock.name, node: clock.pin }] : []
+  const running = [...world.clocks.running.values()]
+  if (isRunnable && !isDeepStrictEqual(running, wanted)) return `P11 ${JSON.stringify(running)} run`
   return undefined
 }
 

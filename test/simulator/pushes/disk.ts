@@ -85,7 +85,7 @@ export function loaderOf(world: PushWorld, disk: Disk): Loader {
   const load = async (_: unknown, release: string) => {
     await sleep(random.next() * 100)
     disk.mustHave(release)
-    return configOf(release)
+    return configOf(catalog.get(release))
   }
   const check: Loader['check'] = async (input) => {
     const { serving, release } = input

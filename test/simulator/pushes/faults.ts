@@ -73,6 +73,7 @@ export class Faults {
     ]
     const some = sample(random, names, 1 + randomInt(random, names.length - 1))
     this.struck.add(fault)
+    if (fault === 'partition' || fault === 'cut link') this.#world.clocks.mayOverlap = true
     say(`FAULT ${fault}`)
     const strikes: Record<Fault, () => void> = {
       crash: () => this.#crash([machine]),

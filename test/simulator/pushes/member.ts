@@ -179,7 +179,7 @@ export class Member {
         })
       case 'status': {
         const processes = [...hosts.all, ...pools.all].map(({ generation }) => ({ generation }))
-        return [{ id: this.id, notes: [], processes }]
+        return { id: this.id, notes: [], processes, copies: this.node.copies.infos }
       }
       case 'deploy':
         return operationHandlers({ runs } as never).deploy(params)

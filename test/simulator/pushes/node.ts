@@ -5,6 +5,7 @@ import { realWorld } from '../../../src/base/world.ts'
 import type { Config } from '../../../src/config/schema.ts'
 import type { TrialPool } from '../../../src/gossip/types.ts'
 import type { NodeCode } from '../../../src/member/release-follower.ts'
+import type { Copies } from '../../../src/node/commands/copies.ts'
 import { Deploy } from '../../../src/node/deploy/deploy.ts'
 import { FailedTurns } from '../../../src/node/deploy/failed-turns.ts'
 import { SlowTurnHistory } from '../../../src/node/deploy/hanging.ts'
@@ -12,10 +13,11 @@ import { NewerCode } from '../../../src/node/deploy/newer-code.ts'
 import { Runs } from '../../../src/node/deploy/runs.ts'
 import { GenerationReleases } from '../../../src/node/processes/generation-releases.ts'
 import type { Follower } from '../../../src/releases/machine/follower.ts'
+import type { VirtualProcess } from '../runtime/process.ts'
 import type { Release } from './catalog.ts'
+import { copiesOf } from './clock.ts'
 import type { Disk } from './disk.ts'
 import { Jobs } from './jobs.ts'
-import { noCopies } from './no-copies.ts'
 import { Hosts, Pools, type Process } from './processes.ts'
 import { Workers } from './workers.ts'
 import type { PushWorld } from './world.ts'
@@ -24,6 +26,7 @@ import type { PushWorld } from './world.ts'
 interface Member {
   readonly id: string
   readonly boot: number
+  readonly process: VirtualProcess
   readonly config: Config | undefined
   readonly follower: Follower
   readonly machine: { readonly disk: Disk; readonly lacksSecret: boolean }
@@ -37,6 +40,7 @@ export class Node {
   readonly hosts: Hosts
   readonly pools: Pools
   readonly workers: Workers
+  readonly copies: Copies
   readonly deploy: Deploy
   readonly runs: Runs
   /** What it gossips. */
@@ -58,11 +62,12 @@ export class Node {
     const hosts = new Hosts({ ...init, onEnd: (host) => workers.onHostEnded(host) })
     const pools = new Pools({ ...init, onEnd: () => undefined })
     hosts.acceptedRelease = () => this.#releaseOf(hosts.generation)
+    this.copies = copiesOf(world, member)
     const hasStoreTrouble = (): boolean => workers.hasStoreTrouble
     const parts = {
       hosts,
       pools,
-      copies: noCopies(),
+      copies: this.copies,
       open: workers,
       mover: workers,
       ownership: workers,
@@ -108,6 +113,7 @@ export class Node {
   }
 
   onConfig(): void {
+    this.copies.round()
     const running = [this.hosts, ...this.hosts.all, ...this.pools.all]
     this.#releases.follow(
       this.#member.config!,

@@ -49,6 +49,8 @@ export class PushRun {
   readonly #isQuiet: boolean
   readonly #hasBefore: boolean
   readonly #hasCheck: boolean
+  /** The nodes to which the releases pin their command. Empty: they have none. */
+  readonly #pins: string[]
   /** Faults that strike just after a line of the trace, because the moments between two steps are short. */
   #aims: { readonly fault: Fault; linesLeft: number }[] = []
   #hasClients = true
@@ -77,6 +79,7 @@ export class PushRun {
       machines: new Map(),
       store: { ledger: undefined, workers: new Map(), jobs: new Map(), leases: new Map() },
       beforeRuns: [],
+      clocks: { running: new Map(), mayOverlap: false },
       migrators: new Set(),
       say,
       violate,
@@ -94,6 +97,7 @@ export class PushRun {
     this.#isQuiet = seed % 4 === 0
     this.#hasBefore = seed % 3 === 0 && nodes > 0
     this.#hasCheck = seed % 5 < 2
+    this.#pins = Array.from({ length: seed % 8 < 4 ? nodes : 0 }, (_, i) => `n${i + 1}`)
     this.#faults = new Faults(world, this.#commands)
   }
 
@@ -160,7 +164,12 @@ export class PushRun {
     const hasNewRoutes = last.hasBadRoutes || !hasNewCode || random.next() < 0.5
     return catalog.add({
       ...last,
-      ...(hasNewCode && { code: last.code + 1, version: this.#version, fault }),
+      ...(hasNewCode && {
+        code: last.code + 1,
+        version: this.#version,
+        fault,
+        clock: this.#drawClock(),
+      }),
       ...(hasNewRoutes && { routes: last.routes + 1, hasBadRoutes: random.next() < 0.4 }),
       before: this.#hasBefore
         ? { exitCode: Number(random.next() < 0.15), durationMs: random.next() ** 3 * BEFORE_MS_MAX }
@@ -168,6 +177,11 @@ export class PushRun {
       hasCheck: this.#hasCheck,
       isWrong: this.#hasCheck && random.next() < 0.3,
     })
+  }
+
+  #drawClock(): Release['clock'] {
+    if (this.#pins.length === 0) return undefined
+    return { name: this.#choose(['clock', 'clock', 'timer']), pin: this.#choose(this.#pins) }
   }
 
   #begin(order: Omit<Order, 'admin'>): Command {
@@ -187,7 +201,13 @@ export class PushRun {
     const good = { version: this.#version, fault: undefined, hasBadRoutes: false }
     // The nodes of the first push have no model of their jobs yet.
     const before = this.#hasBefore && code > 0 ? { exitCode: 0, durationMs: 1_000 } : undefined
-    const { name } = catalog.add({ ...good, before, code: code + 1, routes: routes + 1 })
+    const { name } = catalog.add({
+      ...good,
+      before,
+      clock: this.#drawClock(),
+      code: code + 1,
+      routes: routes + 1,
+    })
     const isIdle = () => this.world.beforeRuns.every(({ state }) => state !== 'running')
     if (!isIdle()) await this.#until(isIdle, 'a job hangs').then(() => this.#pass(1_000))
     const command = this.#begin({ release: name, trialMs, isForced: false, beforeMode: 'rerun' })

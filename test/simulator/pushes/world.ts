@@ -48,6 +48,12 @@ export interface PushWorld<Machine = KnownMachine> {
   }
   /** The processes of `push.before`, in the order of their starts. */
   readonly beforeRuns: BeforeRun[]
+  readonly clocks: {
+    /** The copies of the pinned command, by their ids. */
+    readonly running: Map<string, { readonly name: string; readonly node: string }>
+    /** Nodes may have taken each other for dead. */
+    mayOverlap: boolean
+  }
   /** The releases whose code has migrated a state. */
   readonly migrators: Set<string>
   readonly say: (text: string) => void

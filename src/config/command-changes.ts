@@ -1,0 +1,57 @@
+/** Finds the commands with `stop-first` that a new configuration renames or moves. Pure. */
+import { isDeepStrictEqual } from 'node:util'
+import { addressOf, nameOfRoute } from './routes.ts'
+import type { CommandConfig } from './schema/command.ts'
+import type { Config } from './schema.ts'
+
+export interface CommandIn {
+  readonly config: CommandConfig
+  readonly all: Pick<Config, 'commands' | 'routes' | 'listeners'>
+}
+
+/**
+ * Whether two commands are one program with `stop-first` under two names: each configuration lacks the other name, and
+ * they have the same line and variables, or the same routes and listeners.
+ */
+export function isRenamed(one: CommandIn, other: CommandIn): boolean {
+  const has = ({ all }: CommandIn, { config }: CommandIn): boolean => {
+    const command = all.commands?.get(config.name)
+    return command !== undefined && !command.isRemoved
+  }
+  if (has(one, other) || has(other, one) || !stopsFirst(one, other)) return false
+  const lineOf = ({ config }: CommandIn): unknown => [config.command, config.env]
+  return [lineOf, entrancesOf].some((of) => isDeepStrictEqual(of(one), of(other)))
+}
+
+function stopsFirst(...commands: CommandIn[]): boolean {
+  return commands.some(({ config }) => config.lifecycle === 'stop-first')
+}
+
+function entrancesOf({ config, all }: CommandIn): unknown {
+  const leadsThere = (each: object): boolean =>
+    (each as { program?: { name: string } }).program?.name === config.name
+  const listeners = all.listeners.filter((each) =>
+    [each, ...('sni' in each ? each.sni : [])].some(leadsThere),
+  )
+  return new Set([...all.routes.filter(leadsThere).map(nameOfRoute), ...listeners.map(addressOf)])
+}
+
+export interface CommandMove {
+  readonly name: string
+  /** The nodes that lose their copies. */
+  readonly from: readonly string[]
+}
+
+export function movedCommands(before: Config, now: Config): CommandMove[] {
+  const commandsOf = (all: Config): CommandIn[] =>
+    Array.from(all.commands?.values() ?? [], (config) => ({ config, all }))
+  return commandsOf(now).flatMap((fresh) => {
+    const { name, pin } = fresh.config
+    const old = commandsOf(before).find(
+      (each) => each.config.name === name || isRenamed(each, fresh),
+    )
+    if (!old || !pin || !stopsFirst(fresh)) return []
+    const had = old.config.pin ?? before.map.nodes.map(({ id }) => id)
+    return { name, from: had.filter((id) => !pin.includes(id)) }
+  })
+}
