@@ -224,7 +224,7 @@ export const frontSchema = z
     handoverSpreadMs: ms
       .default(10_000)
       .describe(
-        'Time in milliseconds over which a replaced process closes the WebSockets of workers (code 1012), so that their clients do not all reconnect at once. It is also about the longest time over which a front closes those of the old copies of a command.',
+        'Time in milliseconds over which a replaced process closes the WebSockets of workers (code 1012), so that their clients do not all reconnect at once. Those of the old copies of a command close within this time, too, unless their clients come back slowly.',
       ),
     moveTimeoutMs: ms
       .default(3_000)

@@ -15,6 +15,8 @@ export interface CopyClient {
   readonly sentMs: number
   /** Whether it is a WebSocket or the event stream of a GET, which never ends by itself. */
   readonly isEndless: boolean
+  /** Whether it asks for an upgrade, or is a TCP connection. */
+  readonly tunnel?: boolean
   /** Its path and query. Undefined: it is no request. */
   readonly requestTarget: string | undefined
   /** Grows with its upload and with what the copy sends. NaN: the copy waits for this client to read. */
@@ -85,6 +87,10 @@ export class CopyUse {
   /** The endless clients that have not been asked to close. */
   get undismissed(): CopyClient[] {
     return [...this.#clients].filter((client) => client.isEndless && !this.#dismissedMs.has(client))
+  }
+
+  get handshakes(): number {
+    return [...this.#clients].filter((each) => each.tunnel && each.copyProgress === 'sent').length
   }
 
   dismiss(client: CopyClient): void {

@@ -13,13 +13,16 @@ export class Dismissals {
   #perSecond = 0
   #lastMs = Number.NEGATIVE_INFINITY
 
-  /** Closes the next batch of the clients of these copies. */
-  step(uses: readonly CopyUse[], nowMs: number): void {
+  /** Closes the next batch at the copies in `uses`, less the handshakes that still run at `all`, so a busy machine gets more time. */
+  step(uses: readonly CopyUse[], all: Iterable<CopyUse>, nowMs: number): void {
     const waiting = uses.flatMap((use) => use.undismissed.map((client) => ({ use, client })))
     const needed = Math.max(PER_SECOND_MIN, (1_000 * waiting.length) / Math.max(1, this.spreadMs))
     this.#perSecond = waiting.length === 0 ? 0 : Math.max(this.#perSecond, needed)
     const count = Math.floor((this.#perSecond * Math.min(STEP_MS, nowMs - this.#lastMs)) / 1_000)
-    if (count > 0) this.#lastMs = nowMs
-    for (const { use, client } of waiting.slice(0, count)) use.dismiss(client)
+    if (count === 0) return
+    this.#lastMs = nowMs
+    const handshakes = [...all].reduce((sum, use) => sum + use.handshakes, 0)
+    const batch = waiting.slice(0, Math.max(1, count - handshakes))
+    for (const { use, client } of batch) use.dismiss(client)
   }
 }

@@ -367,7 +367,7 @@ export class Upstreams {
       if (closing.length === servers.length) for (const use of closing) use.dismissAll()
       else spread.push(...closing)
     }
-    this.dismissals.step(spread, performance.now())
+    this.dismissals.step(spread, this.#uses.values(), performance.now())
   }
 
   /** Whether the command has no copy now, but will soon have one. */
