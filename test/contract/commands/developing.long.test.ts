@@ -78,14 +78,9 @@ setInterval(() => data.forEach(write), 50)
 require('node:http').createServer((_, response) => response.end(text)).listen(process.env.PORT)`,
   })
   const [web, ...ports] = await freePorts(6)
-  const configure = (more = ''): void =>
-    void writeFiles(cwd, {
-      'config/aries.yaml': `listeners: [{ http: 127.0.0.1:${web} }]
-routes: [{ path: /*, command: node server.cjs }]
-${more}`,
-    })
-  configure()
+  const routes = 'routes: [{ path: /*, command: node server.cjs }]'
   writeFiles(cwd, {
+    'config/aries.yaml': `listeners: [{ http: '127.0.0.1:${web}' }]\n${routes}\n`,
     'config/cluster.yaml': `cluster: shop
 epoch: 1
 fronts: [{ id: f1, host: 127.0.0.1, gossip: ${ports[0]}, admin: ${ports[1]} }]
@@ -101,7 +96,12 @@ nodes: [{ id: n1, host: 127.0.0.1, gossip: ${ports[2]}, admin: ${ports[3]}, data
     await until('it is deployed', () => lines(/deployed on/g).length > i, DEV_TIMEOUT_MS)
     t.equal(await get(web!, '/'), text)
   }
-  configure('dev: { restartCommands: false }\n')
+  writeFiles(cwd, {
+    'config/aries.yaml': `listeners: [{ http: '127.0.0.1:${web}' }]
+dev: { restartCommands: false }
+${routes}
+`,
+  })
   await until('it is reloaded', () => dev.stderr.includes('were reloaded'), DEV_TIMEOUT_MS)
   save('four')
   t.equal(await get(web!, '/'), 'three')
