@@ -97,7 +97,11 @@ t.test(
       /tasks n1, undoing-tasks, undoing, undone$/,
     )
     const pinned: Script = (node) => node === 'n1' && { release: withCopies(0) }
-    t.match(run({}, withCopies(1), pinned).steps, 'tasks n1, tasks n2, tasks n3')
+    t.match(run({}, withCopies(1), pinned).steps, 'tasks n2, tasks n1 n3')
+    // The new copy would otherwise wait for ever for the end of the old one.
+    const left = { ...NOTHING, commands: [{ ...withCopies(0).commands[0]!, hasMovedAway: true }] }
+    const moved: Script = (node) => node === 'n3' && { release: left }
+    t.match(run({}, withCopies(1), moved).steps, 'tasks n1 n3, tasks n2')
   },
 )
 

@@ -96,9 +96,11 @@ export class CommandCode {
 
   /** Finds out whether it is the earlier code under a new name. */
   follow(earlier: CommandCode): void {
-    const of = (code: CommandCode) => ({ config: code.config, all: code.#release })
-    if (isRenamed(of(this), of(earlier)))
-      [this.otherName, earlier.otherName] = [earlier.name, this.name]
+    const [own, other] = [this, earlier].map((code) => ({
+      config: code.config,
+      all: code.#release,
+    }))
+    if (isRenamed(own!, other!)) [this.otherName, earlier.otherName] = [earlier.name, this.name]
     else if (earlier.otherName === this.name) earlier.otherName = undefined
   }
 

@@ -32,18 +32,15 @@ export class CommandRollout {
       name,
       copies: seats.length,
       isAdded: !this.#old.some((old) => names.includes(old.name)),
-      hasMovedAway:
-        seats.length === 0 &&
-        this.#old.some((old) => names.includes(old.name) && old.seats.length > 0),
+      hasMovedAway: !seats[0] && this.#old.some((old) => names.includes(old.name) && old.seats[0]),
       stopsFirst: this.#copies.stopsFirst(name),
     }))
   }
 
   /** The recent requests of the old code that will not run beside the new code. */
   get pasts(): Tally[] {
-    return this.#old
-      .filter(({ name }) => this.#copies.stopsFirst(name))
-      .map((old) => ({ ...old.past, name: old.among(this.#next.codes)!.name }))
+    const alone = this.#old.filter(({ name }) => this.#copies.stopsFirst(name))
+    return alone.map((old) => ({ ...old.past, name: old.among(this.#next.codes)!.name }))
   }
 
   /** Undefined: the new code has no command. */

@@ -131,10 +131,8 @@ export class Copies {
 
   /** Whether the old and the new copies of the command must not run together. */
   stopsFirst(name: string): boolean {
-    const codes = [...this.all, this.next?.codes.get(name)]
-    return codes.some(
-      (code) => code?.names.includes(name) && code.config.lifecycle === 'stop-first',
-    )
+    const codes = [...this.all, ...(this.next?.codes.values() ?? [])]
+    return codes.some((code) => code.names.includes(name) && code.config.lifecycle === 'stop-first')
   }
 
   /** The other generations of its program. */
@@ -351,9 +349,7 @@ export class Copies {
 
   #list(): Omit<CopyList, 'version' | 'network'> {
     const copies = this.all.flatMap((code) =>
-      code.seats.flatMap((seat) =>
-        seat.isReady ? code.names.map((command) => ({ ...this.#listed(code, seat), command })) : [],
-      ),
+      code.seats.flatMap((seat) => (seat.isReady ? this.#listed(code, seat) : [])),
     )
     // New code that fails to start is given up, and the accepted code then serves again.
     const hasFailed = ({ failure }: Seat, code: CommandCode): boolean =>
@@ -375,7 +371,7 @@ export class Copies {
     }
   }
 
-  #listed(code: CommandCode, { copy, index }: Seat): Omit<ListedCopy, 'command'> {
+  #listed(code: CommandCode, { copy, index }: Seat): ListedCopy[] {
     const { id, host, port, closedMs, watch } = copy!
     const { name, generation } = code
     const fresh = this.next?.codes.get(name)
@@ -385,8 +381,9 @@ export class Copies {
     const isShunned = this.#isDrained || this.#init.standing() !== 'good'
     // A trial needs the requests that its new code does not answer.
     const isSilent = watch.isSilent && !(isCompared && code === fresh)
-    return {
+    return code.names.map((command) => ({
       id,
+      command,
       seat: `${this.#init.node}/${generation}/${index}`,
       host,
       port,
@@ -395,6 +392,6 @@ export class Copies {
       isNew: Boolean(isCompared) && code === fresh,
       isClosing: closedMs !== undefined,
       ...(isSilent && { isSilent }),
-    }
+    }))
   }
 }
