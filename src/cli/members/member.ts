@@ -95,10 +95,11 @@ async function runLoaded(
     const isDev = process.env[DEV] === '1'
     const refresh = async (): Promise<void> => watch?.refresh()
     const checkRestart = async (): Promise<void> => {
+      if (options.load) return
       // Each later version loads a pushed release.
-      const hasFiles = !isDev && !options.load && !(releases && (await read()).release)
+      if (releases && (await read()).release) return
       const { isAcceptedByInstalled } = await import('./installed-check.ts')
-      if (!hasFiles || !(await isAcceptedByInstalled(role, options))) await read()
+      if (isDev || !(await isAcceptedByInstalled(role, options))) await read()
     }
     const files = { configFile: config.file, checkRestart, refresh, ...(releases && { releases }) }
     const running = await run({ config, ...files, id, log, isDev })

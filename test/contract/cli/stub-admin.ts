@@ -9,7 +9,7 @@ export type Answers = Record<string, object>
 
 export interface StubAdmin {
   readonly address: string
-  /** The paths of all `POST` requests so far. */
+  /** The paths of all `POST` requests so far, except for checks, which change nothing. */
   readonly posts: readonly string[]
 }
 
@@ -17,7 +17,7 @@ export async function stubAdmin(t: Teardown, answers: Answers): Promise<StubAdmi
   const posts: string[] = []
   const server = createServer(async (request, response) => {
     const path = request.resume().url!.split('?')[0]!
-    if (request.method === 'POST') posts.push(path)
+    if (request.method === 'POST' && !path.endsWith('/check')) posts.push(path)
     const [, found] =
       Object.entries(answers).find(([endpoint]) =>
         new RegExp(`^${endpoint.replace(/\{\w+\}/g, '[^/]+')}$`).test(`${request.method} ${path}`),
