@@ -18,7 +18,8 @@ backends: { ${names.map((name) => `${name}: { command: node, ${backends[name]} }
 }
 
 function checkServed(t: Test, folders: string, served: string, nodes?: number[]): Promise<Outcome> {
-  return checkFile(t, `push: { linkedFolders: [${folders}] }\n${served}`, nodes)
+  const listeners = 'listeners: [{ http: 127.0.0.1:1 }]'
+  return checkFile(t, `push: { linkedFolders: [${folders}] }\n${listeners}\n${served}`, nodes)
 }
 
 function checkFile(t: Test, settings: string, nodes = [1, 2]): Promise<Outcome> {
@@ -28,7 +29,6 @@ function checkFile(t: Test, settings: string, nodes = [1, 2]): Promise<Outcome> 
     'aries.yaml': `${settings}
 key: a key of more than sixteen characters
 store: postgres://aries@127.0.0.1:1/aries
-listeners: [{ http: 127.0.0.1:1 }]
 `,
     'cluster.yaml': `cluster: shop
 epoch: 1
@@ -62,8 +62,10 @@ t.test('caches need neither one node nor `stop-first`', async (t) => {
 })
 
 t.test('a shared folder may have copies on several machines', async (t) => {
-  const push = 'push: { linkedFolders: [{ path: media, kind: shared }] }'
-  t.match(await checkFile(t, `${push}\nroutes: [{ path: /*, command: node }]`), { code: 0 })
+  const settings = `push: { linkedFolders: [{ path: media, kind: shared }] }
+listeners: [{ http: 127.0.0.1:1 }]
+routes: [{ path: /*, command: node }]`
+  t.match(await checkFile(t, settings), { code: 0 })
 })
 
 t.test('copies on several machines are refused for each folder without a kind', async (t) => {
