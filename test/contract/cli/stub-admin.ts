@@ -19,7 +19,7 @@ export async function stubAdmin(t: Teardown, answers: Answers): Promise<StubAdmi
     const path = request.resume().url!.split('?')[0]!
     if (request.method === 'POST' && !path.endsWith('/check')) posts.push(path)
     const [, found] =
-      Object.entries(answers).find(([endpoint]) =>
+      Object.entries<object>({ 'GET /api/status': [], ...answers }).find(([endpoint]) =>
         new RegExp(`^${endpoint.replace(/\{\w+\}/g, '[^/]+')}$`).test(`${request.method} ${path}`),
       ) ?? []
     const answer: object | undefined = typeof found === 'function' ? await found() : found
