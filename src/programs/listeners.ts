@@ -6,25 +6,44 @@ export const LISTEN = '0A'
 /** 127.0.0.0/8, also mapped to IPv6, and ::1, as a little-endian machine writes them there. */
 const LOOPBACK = /^(?:(?:0{16}FFFF0000)?\w{6}7F|0{24}01000000)$/
 
+interface Listening {
+  readonly host: string
+  readonly port: number
+  readonly inode: string
+}
+
 export async function listensBeyondLoopback(port: number): Promise<boolean> {
   return (await socketsAt(port)).some(({ host }) => !LOOPBACK.test(host))
 }
 
 /** Those of the processes that have a listening socket of the port. */
 export async function listenersAmong(pids: readonly number[], port: number): Promise<Set<number>> {
-  const links = new Set((await socketsAt(port)).map(({ inode }) => `socket:[${inode}]`))
+  const sockets = await socketsAt(port)
   const listeners = new Set<number>()
-  for (const pid of links.size === 0 ? [] : pids) {
-    for (const fd of await readdir(`/proc/${pid}/fd`).catch(() => [])) {
-      if (!links.has(await readlink(`/proc/${pid}/fd/${fd}`).catch(() => ''))) continue
+  for (const pid of sockets.length === 0 ? [] : pids)
+    for await (const _ of heldBy(pid, sockets)) {
       listeners.add(pid)
       break
     }
-  }
   return listeners
 }
 
-async function socketsAt(port: number): Promise<{ host: string; inode: string }[]> {
+export async function listeningPortsOf(pids: readonly number[]): Promise<number[]> {
+  const sockets = await socketsAt()
+  const ports = new Set<number>()
+  for (const pid of pids) for await (const { port } of heldBy(pid, sockets)) ports.add(port)
+  return [...ports].sort((a, b) => a - b)
+}
+
+async function* heldBy(pid: number, sockets: readonly Listening[]): AsyncGenerator<Listening> {
+  for (const fd of await readdir(`/proc/${pid}/fd`).catch(() => [])) {
+    const link = await readlink(`/proc/${pid}/fd/${fd}`).catch(() => '')
+    yield* sockets.filter(({ inode }) => link === `socket:[${inode}]`)
+  }
+}
+
+/** Without a port, those of all ports. */
+async function socketsAt(wanted?: number): Promise<Listening[]> {
   const sockets = []
   for (const table of ['tcp', 'tcp6']) {
     await using file = await open(`/proc/net/${table}`).catch(() => undefined)
@@ -34,7 +53,8 @@ async function socketsAt(port: number): Promise<{ host: string; inode: string }[
       if (own === undefined) continue
       // Listeners come first, and a busy machine has very many connections.
       if (fields[3] !== LISTEN) break
-      if (Number.parseInt(own, 16) === port) sockets.push({ host: host!, inode: fields[9]! })
+      const port = Number.parseInt(own, 16)
+      if (port === (wanted ?? port)) sockets.push({ host: host!, port, inode: fields[9]! })
     }
   }
   return sockets

@@ -171,13 +171,14 @@ export class CopyProcess {
       const { host, problem } = await readiness(Math.ceil(leftMs))
       if (host ?? problem) this.#judgePort(this.#isWide || (await listensBeyondLoopback(this.port)))
       if (host !== undefined) return host
-      const why = (): string => problem ?? whyNotListening(this.program!.pid, this.port)
+      const why = async (): Promise<string> =>
+        problem ?? whyNotListening(this.program!.pid, this.port)
       const nowMs = performance.now()
       if (nowMs - beganMs >= startTimeoutMs)
-        this.#fail(`was not ready within ${startTimeoutMs} ms (startTimeoutMs): it ${why()}`)
+        this.#fail(`was not ready within ${startTimeoutMs} ms (startTimeoutMs): it ${await why()}`)
       else if (nowMs - toldMs >= DELAYED_MS) {
         toldMs = nowMs
-        this.#deps.events.delayed({ id, why: why() })
+        this.#deps.events.delayed({ id, why: await why() })
       }
       await sleep(READY_POLL_MS[problem ? 'path' : 'connection'], undefined, { signal })
     }

@@ -1,13 +1,12 @@
 /** Finds a port for a copy, and finds out whether and where the copy listens. */
 import { once } from 'node:events'
-import { readdirSync, readFileSync, readlinkSync } from 'node:fs'
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { formatAddress } from '../../../base/address.ts'
 import { isExpected } from '../../../front/health/http-check.ts'
 import { ownProxyHeader } from '../../../net/proxy-protocol.ts'
 import { acceptedBeforeQueue, type Door, knock } from '../../../programs/knocking.ts'
-import { LISTEN } from '../../../programs/listeners.ts'
+import { listeningPortsOf } from '../../../programs/listeners.ts'
 import { ProcessTree } from '../../../programs/process-tree.ts'
 import type { CopyStart } from './relay-ipc.ts'
 
@@ -119,8 +118,8 @@ export function isRefusing(address: Door): Promise<boolean> {
 }
 
 /** Completes "it", for a copy that accepts no connection. */
-export function whyNotListening(group: number, port: number): string {
-  const ports = listeningPortsOf(group)
+export async function whyNotListening(group: number, port: number): Promise<string> {
+  const ports = await listeningPortsOf(new ProcessTree(group).find().map(({ pid }) => pid))
   if (ports.includes(port))
     return 'listens on $PORT, but not on a loopback address; make it listen on 127.0.0.1 or on all addresses'
   if (ports.length === 0) return `does not listen on $PORT (${port})`
@@ -176,32 +175,5 @@ async function http2Status(
     return (await once(stream, 'response', { signal }))[0][':status']
   } finally {
     session.destroy()
-  }
-}
-
-/** Empty outside Linux. */
-function listeningPortsOf(group: number): number[] {
-  const files = new Set(
-    new ProcessTree(group)
-      .find()
-      .flatMap(({ pid }) =>
-        orNone(() => readdirSync(`/proc/${pid}/fd`)).flatMap((fd) =>
-          orNone(() => [readlinkSync(`/proc/${pid}/fd/${fd}`)]),
-        ),
-      ),
-  )
-  const ports = ['tcp', 'tcp6']
-    .flatMap((table) => orNone(() => readFileSync(`/proc/net/${table}`, 'latin1').split('\n')))
-    .map((line) => line.trim().split(/\s+/))
-    .filter((fields) => fields[3] === LISTEN && files.has(`socket:[${fields[9]}]`))
-    .map((fields) => Number.parseInt(fields[1]!.split(':')[1]!, 16))
-  return [...new Set(ports)].sort((a, b) => a - b)
-}
-
-function orNone(read: () => string[]): string[] {
-  try {
-    return read()
-  } catch {
-    return []
   }
 }
