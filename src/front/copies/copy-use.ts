@@ -9,6 +9,8 @@ import type { CrashSuspects } from './crash-suspects.ts'
 const CLOSE_MS = 2_000
 /** The connections of a copy that crashes break within this time. */
 const CRASH_MS = 250
+/** A request for a harmless URL may still crash a copy, as by its cookies, but then does so within this time. */
+const FRESH_MS = 1_000
 
 export interface CopyClient {
   /** When its attempt began. */
@@ -53,18 +55,17 @@ export class CopyUse {
     this.#hasAnswered ||= status !== 0
   }
 
-  /** For a request whose connection has broken. The youngest request that is not known as harmless may have crashed the copy. */
+  /** For a request whose connection has broken. The youngest request may have crashed the copy, and harmless URLs count last. */
   isSuspect(lost: CopyClient, suspects: CrashSuspects): boolean {
     const atMs = cachedNowMs()
     if (this.#suspect === undefined || atMs - this.#suspect.atMs > CRASH_MS) {
-      let youngest: CopyClient | undefined
-      for (const client of this.#clients) {
-        const { requestTarget, copyProgress, sentMs } = client
-        if (requestTarget === undefined || copyProgress === 'answered') continue
-        if (!suspects.isHarmless(requestTarget) && sentMs >= (youngest?.sentMs ?? 0))
-          youngest = client
-      }
-      this.#suspect = { client: youngest, atMs }
+      const open = [...this.#clients]
+        .filter((each) => each.requestTarget !== undefined && each.copyProgress !== 'answered')
+        .sort((a, b) => a.sentMs - b.sentMs)
+      const client =
+        open.findLast(({ requestTarget }) => !suspects.isHarmless(requestTarget!)) ??
+        open.findLast(({ sentMs }) => atMs - sentMs < FRESH_MS)
+      this.#suspect = { client, atMs }
     }
     return this.#suspect.client === lost
   }

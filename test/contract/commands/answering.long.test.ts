@@ -20,6 +20,7 @@ createServer((request, response) => { ${handler} }).listen(process.env.PORT, '12
 
 const WEB = `if (request.url === '/hang') { process.on('SIGTERM', () => {}); response.end(String(process.pid), () => setImmediate(() => ${BLOCK}))); return }
 if (request.url === '/bug') throw new Error('a bug')
+decodeURIComponent(request.headers.cookie ?? '')
 if (!request.url.startsWith('/slow')) return response.end(String(process.pid))
 appendFileSync('${fleet.root}/events', 'slow\\n')
 const timer = setInterval(() => existsSync('${fleet.root}/go') && response.end('done') && clearInterval(timer), 20)`
@@ -174,14 +175,38 @@ await t.test(
   },
 )
 
-await t.test('that request is not sent again, and repeated crashes give a warning', async (t) => {
-  const restarts = async (): Promise<number> =>
-    (await shop.settled(5)).reduce((sum, copy) => sum + copy.restarts, 0)
-  const before = await restarts()
-  for (let i = 1; i <= 3; i++) {
-    t.equal((await fetch(`${shop.url}/bug`)).status, 502)
-    await until('the copy is back', async () => (await restarts()) >= before + i, PATIENCE_MS)
-  }
-  t.equal(await restarts(), before + 3)
-  t.match(await status(), /the command web keeps crashing/)
+await t.test('so does a request for a common URL whose cookie crashes its copy', async (t) => {
+  await shop.settled(5)
+  const before = await copiesOf('web')
+  t.not(await get(web, '/'), '502')
+  t.equal((await fetch(shop.url, { headers: { cookie: 'name=%' } })).status, 502)
+  t.equal(before.filter(({ pid }) => isAlive(pid)).length, 1)
+})
+
+await t.test(
+  'a fatal request is not sent again, and repeated crashes give a warning',
+  async (t) => {
+    const restarts = async (): Promise<number> =>
+      (await shop.settled(5)).reduce((sum, copy) => sum + copy.restarts, 0)
+    const before = await restarts()
+    for (let i = 1; i <= 3; i++) {
+      t.equal((await fetch(`${shop.url}/bug`)).status, 502)
+      await until('the copy is back', async () => (await restarts()) >= before + i, PATIENCE_MS)
+    }
+    t.equal(await restarts(), before + 3)
+    t.match(await status(), /the command web keeps crashing/)
+  },
+)
+
+await t.test('accepted code starts if readyPath works only with the address', async (t) => {
+  const isBroken = `request.headers.host === 'shop.example' && existsSync('${fleet.root}/broken')`
+  fleet.write({ 'named.js': serverWith(`response.writeHead(${isBroken} ? 503 : 200).end()`) })
+  configure({ named: { command: 'node named.js', readyPath: '/up' } })
+  await fleet.push()
+  await shop.settled(3)
+  fleet.write({ '../broken': '' })
+  process.kill(-(await copiesOf('named'))[0]!.pid, 'SIGKILL')
+  await until('the copy has ended', async () => (await copiesOf('named'))[0]!.restarts > 0)
+  await shop.settled(3)
+  t.match(await copiesOf('named'), [{ restarts: 1 }])
 })
