@@ -202,7 +202,7 @@ await t.test('accepted code starts if readyPath works only with the address', as
   const isBroken = `request.headers.host === 'shop.example' && existsSync('${fleet.root}/broken')`
   fleet.write({ 'named.js': serverWith(`response.writeHead(${isBroken} ? 503 : 200).end()`) })
   configure({ named: { command: 'node named.js', readyPath: '/up' } })
-  await fleet.push()
+  await fleet.push('--yes')
   await shop.settled(3)
   fleet.write({ '../broken': '' })
   process.kill(-(await copiesOf('named'))[0]!.pid, 'SIGKILL')

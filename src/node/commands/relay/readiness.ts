@@ -82,8 +82,8 @@ async function problemOf(
     if (path !== undefined) {
       const status = await ask({ method: 'GET', path })
       if (isExpected(status, expect)) return undefined
-      // A program may keep that path for its own machine.
-      const mayBeLocal = host !== undefined && status >= 400 && status < 500
+      // A program may keep that path for its own machine. Code that has to serve may have been accepted that way.
+      const mayBeLocal = host !== undefined && (!isNew || (status >= 400 && status < 500))
       if (mayBeLocal && isExpected(await ask({ method: 'GET', path, host: address }), expect))
         return undefined
       return `answers ${path} with status ${status}`
