@@ -7,7 +7,8 @@ import { connect } from 'node:net'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Address } from '../base/address.ts'
 import { ownProxyHeader, type ProxyVersion } from '../net/proxy-protocol.ts'
-import { LISTEN } from './listeners.ts'
+import { LISTEN, socketsOf } from './listeners.ts'
+import { ProcessTree } from './process-tree.ts'
 
 const REPEAT_MS = 4_000
 
@@ -28,31 +29,42 @@ export function knock({ host, port, sendProxy }: Door, signal: AbortSignal) {
   return promise
 }
 
-/** The first probe keeps its place in the queue of the program. Further ones follow, because a full queue drops it. */
-export async function untilAnswer(door: Door, signal: AbortSignal, onProgress: () => void) {
+/**
+ * The first probe keeps its place in the queue of the program. Further ones follow, because a full queue drops it.
+ * `onProgress`: the program takes or closes connections, so it works on requests whose clients may have left.
+ */
+export async function untilAnswer(
+  door: Door & { readonly pid: number },
+  signal: AbortSignal,
+  onProgress: () => void,
+) {
   const over = new AbortController()
   const knockUntil = (end: AbortSignal): Promise<unknown> =>
     knock(door, end).then((result) => result === 'unanswered' || over.abort())
   const end = AbortSignal.any([signal, over.signal])
   void knockUntil(end)
-  let before: string[] | undefined
+  let queued: ReadonlySet<string> | undefined
+  let held = new Set<string>()
   while (await sleep(REPEAT_MS, true, { signal: end }).catch(() => false)) {
     void knockUntil(AbortSignal.timeout(REPEAT_MS))
-    const accepted = await acceptedBeforeQueue(door.port)
-    if (before && accepted?.some((inode) => !before!.includes(inode))) onProgress()
-    before = accepted
+    const { inodes, hasQueue } = await connectionsAt(door.port)
+    // A reset takes a connection from the table, but only the program takes it from its files.
+    const files = await socketsOf(new ProcessTree(door.pid).find().map(({ pid }) => pid))
+    const hasTaken = hasQueue && queued !== undefined && !inodes.isSubsetOf(queued)
+    if (hasTaken || !held.isSubsetOf(files)) onProgress()
+    queued = hasQueue ? inodes : undefined
+    held = held.union(inodes).intersection(files)
   }
 }
 
-/**
- * The connections that a program has accepted, if further ones wait for it. They show that a serial server works on
- * requests whose clients have left. Undefined outside Linux.
- */
-export async function acceptedBeforeQueue(port: number): Promise<string[] | undefined> {
+/** The connections that a program has accepted, and whether further ones wait for it. Empty outside Linux. */
+export async function connectionsAt(port: number) {
   const read = (table: string) => readFile(`/proc/net/${table}`, 'latin1').catch(() => '')
   const own = new RegExp(`^ *\\d+: \\w+:0*${port.toString(16)} .*`, 'gim')
   const lines = ((await read('tcp')) + (await read('tcp6'))).match(own) ?? []
   const rows = lines.map((line) => line.trim().split(/\s+/))
-  const hasQueue = rows.some((row) => row[3] === LISTEN && !row[4]!.endsWith(':00000000'))
-  return hasQueue ? rows.map((row) => row[9]!) : undefined
+  return {
+    inodes: new Set(rows.map((row) => row[9]!)),
+    hasQueue: rows.some((row) => row[3] === LISTEN && !row[4]!.endsWith(':00000000')),
+  }
 }

@@ -18,28 +18,29 @@ export async function listensBeyondLoopback(port: number): Promise<boolean> {
 
 /** Those of the processes that have a listening socket of the port. */
 export async function listenersAmong(pids: readonly number[], port: number): Promise<Set<number>> {
-  const sockets = await socketsAt(port)
+  const inodes = new Set((await socketsAt(port)).map(({ inode }) => inode))
   const listeners = new Set<number>()
-  for (const pid of sockets.length === 0 ? [] : pids)
-    for await (const _ of heldBy(pid, sockets)) {
-      listeners.add(pid)
-      break
-    }
+  for (const pid of inodes.size === 0 ? [] : pids)
+    if (!inodes.isDisjointFrom(await socketsOf([pid]))) listeners.add(pid)
   return listeners
 }
 
 export async function listeningPortsOf(pids: readonly number[]): Promise<number[]> {
-  const sockets = await socketsAt()
-  const ports = new Set<number>()
-  for (const pid of pids) for await (const { port } of heldBy(pid, sockets)) ports.add(port)
-  return [...ports].sort((a, b) => a - b)
+  const own = await socketsOf(pids)
+  const ports = (await socketsAt()).flatMap(({ inode, port }) => (own.has(inode) ? port : []))
+  return [...new Set(ports)].sort((a, b) => a - b)
 }
 
-async function* heldBy(pid: number, sockets: readonly Listening[]): AsyncGenerator<Listening> {
-  for (const fd of await readdir(`/proc/${pid}/fd`).catch(() => [])) {
-    const link = await readlink(`/proc/${pid}/fd/${fd}`).catch(() => '')
-    yield* sockets.filter(({ inode }) => link === `socket:[${inode}]`)
+/** The inodes of the sockets that these processes have open. */
+export async function socketsOf(pids: readonly number[]): Promise<Set<string>> {
+  const inodes = new Set<string>()
+  for (const pid of pids) {
+    const fds = await readdir(`/proc/${pid}/fd`).catch(() => [])
+    const links = fds.map((fd) => readlink(`/proc/${pid}/fd/${fd}`).catch(() => ''))
+    for (const link of await Promise.all(links))
+      if (link.startsWith('socket:[')) inodes.add(link.slice('socket:['.length, -1))
   }
+  return inodes
 }
 
 /** Without a port, those of all ports. */

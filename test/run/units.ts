@@ -26,8 +26,9 @@ export interface Check extends Basics {
 
 export type Unit = Program | Check
 
-/** The search for a planted bug may need thousands of seeds. */
-const TIMEOUT_S = { planted: 3_600, other: 600 }
+/** The search for a planted bug may need thousands of seeds, and busy programs are watched for ten minutes. */
+const SLOWEST = /\.planted\.|commands\/busy\./
+const TIMEOUT_S = { slowest: 3_600, other: 600 }
 /** These files run on Node's sockets, too, where io_uring is the default. */
 const ON_BOTH_TRANSPORTS = '.sockets.'
 /** These files run below a keeper, too, as the shipped units do. */
@@ -77,7 +78,7 @@ export function supervisedUnitsOf(files: readonly string[]): Program[] {
 }
 
 function unitOf(file: string): Program {
-  const timeoutS = file.includes('.planted.') ? TIMEOUT_S.planted : TIMEOUT_S.other
+  const timeoutS = SLOWEST.test(file) ? TIMEOUT_S.slowest : TIMEOUT_S.other
   return { name: file, file, timeoutS, runsAlone: runsAlone(file), reads: areasReadBy(file) }
 }
 

@@ -122,10 +122,10 @@ export class Seat {
   /** `ms` have passed. Probes a ready copy, and kills it if it hangs. */
   watch(ms: number, { sendProxy, hangMs }: ProbeTerms): void {
     if (!this.isReady || hangMs === undefined) return
-    const { id, host, port, watch, gone } = this.copy!
+    const { id, pid, host, port, watch, gone } = this.copy!
     if (watch.age(ms))
       void this.#deps
-        .untilAnswer({ host, port, sendProxy }, gone.signal, () => watch.onProgress())
+        .untilAnswer({ pid, host, port, sendProxy }, gone.signal, () => watch.onProgress())
         .then(() => watch.onAnswer('probe'))
     if (!watch.hangs(hangMs)) return
     const how = `hung: it was killed after more than ${hangMs} ms without an answer (responseTimeoutMs)`

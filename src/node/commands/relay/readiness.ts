@@ -5,7 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { formatAddress } from '../../../base/address.ts'
 import { isExpected } from '../../../front/health/http-check.ts'
 import { ownProxyHeader } from '../../../net/proxy-protocol.ts'
-import { acceptedBeforeQueue, type Door, knock } from '../../../programs/knocking.ts'
+import { connectionsAt, type Door, knock } from '../../../programs/knocking.ts'
 import { listeningPortsOf } from '../../../programs/listeners.ts'
 import { ProcessTree } from '../../../programs/process-tree.ts'
 import type { CopyStart } from './relay-ipc.ts'
@@ -48,7 +48,7 @@ export function readinessOf(check: Check, port: number): (leftMs: number) => Pro
     const waitMs = Math.max(CONNECT_TIMEOUT_MS, lenientMs ? lenientMs - performance.now() : leftMs)
     const problem = await problemOf(check, { host, port, sendProxy: probe.sendProxy }, waitMs)
     const isLenient = performance.now() >= (lenientMs ?? Number.POSITIVE_INFINITY)
-    return !problem || (isLenient && !(await acceptedBeforeQueue(port))) ? { host } : { problem }
+    return !problem || (isLenient && !(await connectionsAt(port)).hasQueue) ? { host } : { problem }
   }
 }
 
