@@ -1,20 +1,33 @@
 /**
  * `npm run test:programs`: runs unchanged programs as commands on three machines. Under load, each goes through a push, a
- * bad push, a rollback, a drain, a restart and the kill of a copy. Arguments choose programs.
+ * bad push, one that fails at import, a hang, a rollback, a drain, a restart and the kill of a copy.
+ * Arguments choose programs.
  */
 import { readdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import t, { type Test } from 'tap'
 import { firstIgnoreFile } from '../../../src/releases/command/ignored-files.ts'
 import { Site } from '../../contract/commands/site.ts'
+import { PATIENCE_MS } from '../../contract/releases/fleet.ts'
+import { isAlive } from '../../helpers/exit.ts'
 import { inOwnNetwork } from '../../helpers/machines.ts'
 import { until } from '../../helpers/until.ts'
 import { whyNoPrograms } from './needs.ts'
-import { copyVersion, type Name, PROGRAMS, prepareProgram, type Version } from './programs.ts'
+import {
+  copyVersion,
+  type Name,
+  PROGRAMS,
+  type Program,
+  prepareProgram,
+  type Version,
+} from './programs.ts'
 import { type Failure, Talkers, Visitors } from './visitors.ts'
 
 const WEB = 8080
 const TIMEOUT_MS = 30 * 60_000
+/** Fronts avoid a silent copy within this time. */
+const SILENT_MS = 10_000
 const HINT = 'list the folders that the program writes to in `push.linkedFolders`'
 
 const all = Object.keys(PROGRAMS) as Name[]
@@ -69,7 +82,7 @@ async function getImage(): Promise<string> {
 }
 
 async function play(t: Test, name: Name): Promise<void> {
-  const { text, bad } = PROGRAMS[name]
+  const { text, bad, broken }: Program = PROGRAMS[name]
   write(name, 'one', [])
   await run(t, 'push', '--trial', '0')
   const visitors = new Visitors(url, name === 'hapi' ? '/slow' : undefined)
@@ -114,6 +127,26 @@ async function play(t: Test, name: Name): Promise<void> {
     const outcome = await fleet.aries('push', '--trial', '30s', '--yes')
     t.comment(outcome.stderr)
     t.match(outcome, { code: 1, stderr: bad.shown })
+  })
+  mayFail = () => false
+  if (broken)
+    await step('a push that fails at import', 'two', async (t) => {
+      write(name, 'broken')
+      const outcome = await fleet.aries('push', '--trial', '0', '--yes')
+      t.comment(outcome.stderr)
+      t.match(outcome, { code: 1, stderr: /module.* 'billing'/ })
+    })
+  await step('a copy hangs', 'two', async (t) => {
+    const { pid } = (await site.settled(3))[1]!
+    const hungMs = performance.now()
+    mayFail = ({ sentMs }) => sentMs < hungMs + SILENT_MS
+    process.kill(-pid, 'SIGSTOP')
+    // The first clients may all wait for the hung copy.
+    await sleep(SILENT_MS)
+    const later = new Visitors(url)
+    t.teardown(() => later.stop())
+    await until('the copy is killed', () => !isAlive(pid), PATIENCE_MS)
+    t.same(later.take(), [], `none of ${later.requests} later requests has failed`)
   })
   mayFail = () => false
   await step('a rollback', 'one', (t) => run(t, 'rollback'))

@@ -1,4 +1,4 @@
-/** Programs that know nothing of Aries, each in a first version, a second version and a bad version. */
+/** Programs that know nothing of Aries, each in a first version, a second version and bad versions. */
 import { execFileSync } from 'node:child_process'
 import { createHash } from 'node:crypto'
 import { existsSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import { inheritedEnv } from '../../helpers/aries.ts'
 import { writeFiles } from '../../helpers/write-files.ts'
 
-export type Version = 'one' | 'two' | 'bad'
+export type Version = 'one' | 'two' | 'bad' | 'broken'
 type Edit = readonly [file: string, from: string, to: string]
 
 export interface Program {
@@ -20,6 +20,8 @@ export interface Program {
   readonly text: readonly [file: string, text: string]
   /** `edit`: without it, the bad version lacks its build. `shown`: what its push prints. */
   readonly bad: { readonly edit?: Edit; readonly shown: string }
+  /** The version `broken` is `two` with this file, which imports the missing module `billing`. */
+  readonly broken?: readonly [file: string, text: string]
 }
 
 const install = (name: string): string =>
@@ -74,6 +76,40 @@ server.listen(process.env.PORT)
     text: ['app.py', 'Hello'],
     bad: { edit: ['app.py', "b'Hello'", 'missing'], shown: JUDGED },
   },
+  django: {
+    generate: `mkdir project && cd project && django-admin startproject shop .
+      sed -i "s/^DEBUG = .*/DEBUG = False/; s/^ALLOWED_HOSTS = .*/ALLOWED_HOSTS = ['10.77.0.1']/" shop/settings.py`,
+    files: {
+      '.gitignore': '__pycache__/\n*.py[cod]\ndb.sqlite3\n.env\nbuild/\ndist/\n',
+      'shop/urls.py': `from django.http import HttpResponse
+from django.urls import path
+from django.views.decorators.csrf import csrf_exempt
+urlpatterns = [path('', csrf_exempt(lambda request: HttpResponse('Hello')))]
+`,
+    },
+    // It leaves `__pycache__`, as every run on the developer's machine does.
+    build: '/usr/bin/python3 manage.py check',
+    command: 'gunicorn shop.wsgi',
+    text: ['shop/urls.py', 'Hello'],
+    bad: { edit: ['shop/urls.py', "'Hello'", 'missing'], shown: JUDGED },
+    broken: ['shop/wsgi.py', 'import time\ntime.sleep(2)\nimport billing\n'],
+  },
+  'cross-env': {
+    generate: `${install('express cross-env')}
+      npm pkg set scripts.build='mkdir -p dist && cp server.js dist' scripts.start='cross-env NODE_ENV=production node dist/server.js'`,
+    files: {
+      '.gitignore': 'node_modules\ndist\n',
+      'server.js': `const app = require('express')().all('/', (_, response) => response.send('Hello'))
+const server = app.listen(process.env.PORT)
+process.once('SIGTERM', () => server.close())
+`,
+    },
+    build: 'npm run build',
+    command: 'npm start',
+    text: ['server.js', 'Hello'],
+    bad: { edit: ['server.js', "'Hello'", 'missing'], shown: JUDGED },
+    broken: ['dist/server.js', "require('billing')\n"],
+  },
   nest: {
     generate:
       'npx --yes @nestjs/cli new project --package-manager npm --skip-git --no-observe --skip-skills',
@@ -92,6 +128,8 @@ server.listen(process.env.PORT)
     command: 'npm start',
     text: ['app/page.tsx', 'To get started'],
     bad: { shown: 'Could not find a production build' },
+    // Next.js opens its port before it reads this file.
+    broken: ['next.config.js', "require('billing')\n"],
   },
 } satisfies Record<string, Program>
 
@@ -113,7 +151,8 @@ export function prepareProgram(name: Name): string {
   return folder
 }
 
-function makeVersions({ generate, files = {}, build, text, bad }: Program, folder: string): void {
+function makeVersions(program: Program, folder: string): void {
+  const { generate, files = {}, build, text, bad, broken } = program
   const env = { ...inheritedEnv(), NEXT_TELEMETRY_DISABLED: '1' }
   const shell = (line: string, cwd: string) => execFileSync('sh', ['-ec', line], { cwd, env })
   shell(generate, folder)
@@ -132,6 +171,9 @@ function makeVersions({ generate, files = {}, build, text, bad }: Program, folde
     writeFileSync(path, before.replace(from, to))
     if (build) shell(build, join(folder, version))
   }
+  if (broken === undefined) return
+  shell(`cp --archive --link two broken && rm --force broken/${broken[0]}`, folder)
+  writeFiles(join(folder, 'broken'), { [broken[0]]: broken[1] })
 }
 
 /** Adds the files of a version to a project. */
