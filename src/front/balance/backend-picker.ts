@@ -14,8 +14,8 @@ import type { UpstreamGroup } from './upstream-group.ts'
 
 /** How long a request waits while its command has no copy. A node soon explains why a copy refuses connections. */
 const COPY_WAIT_MS = { awaited: 60_000, unexplained: 2_000 }
-/** How long a request that may have crashed its copy waits for the news of that, and for the next copy in that seat. */
-const SUSPECT_WAIT_MS = { news: 1_000, successor: 10_000 }
+/** How long a lost request waits for the other losses of its copy. A suspect then waits for the news of the crash, and for the next copy in that seat. */
+const SUSPECT_WAIT_MS = { others: 10, news: 1_000, successor: 10_000 }
 
 export interface UpstreamBalance extends Balance {
   readonly upstreams: Upstreams
@@ -52,7 +52,7 @@ export abstract class BackendPicker<Bound extends BoundGroup>
   /** Set while it waits for a copy. */
   #retry: (() => boolean) | undefined
   /** The first copy that has lost the request. `isSuspect`: until the next choice. */
-  #loss: { readonly copy: CopyFacts; isSuspect: boolean } | undefined
+  #loss: { readonly copy: CopyFacts; isSuspect: (() => boolean) | undefined } | undefined
   /** The copy that the next choice prefers. */
   #successor: number | undefined
   #draw: number | undefined
@@ -80,25 +80,36 @@ export abstract class BackendPicker<Bound extends BoundGroup>
 
   override pick(failure?: AttemptFailure): Target | Promise<Target> {
     this.#clients?.delete(this)
-    if (this.#loss?.isSuspect !== true) return super.pick(failure)
-    this.#loss.isSuspect = false
-    return this.#awaitSuccessor(this.#loss.copy, failure)
+    if (this.#loss?.isSuspect === undefined) return super.pick(failure)
+    const { copy, isSuspect } = this.#loss
+    this.#loss.isSuspect = undefined
+    return this.#awaitSuccessor(copy, isSuspect, failure)
   }
 
-  lost(): boolean {
+  lost({ cause }: AriesError): boolean {
     const [use, target, copy] = [this.#use, this.requestTarget, this.upstream?.address.copy]
     if (!use || target === undefined || !copy) return false
     const { suspects } = this.balance
-    const isSuspect = use.isSuspect(this, suspects)
-    this.#loss ??= { copy, isSuspect }
+    const wasReset = (cause as NodeJS.ErrnoException | undefined)?.code !== undefined
+    const request = { target, sentMs: this.sentMs, wasReset }
+    const { crash } = use
+    // A second attempt at the same copy is no further request.
+    if (this.#loss?.copy.id !== copy.id) crash.lost.push(request)
+    this.#loss ??= { copy, isSuspect: () => crash.suspect(suspects) === request }
     if (this.#loss.copy.id !== copy.id) suspects.onLostTwice(target)
     return suspects.isFatal(target)
   }
 
   /** A request that may have crashed a copy is sent again to the successor of that copy, so that the others keep serving. */
-  #awaitSuccessor({ id, seat }: CopyFacts, failure: AttemptFailure | undefined): Promise<Target> {
+  #awaitSuccessor(
+    { id, seat }: CopyFacts,
+    isSuspect: () => boolean,
+    failure: AttemptFailure | undefined,
+  ): Promise<Target> {
     this.resign(failure)
     const isOver = (waitedMs: number): boolean => {
+      if (waitedMs < SUSPECT_WAIT_MS.others) return false
+      if (!isSuspect()) return true
       const next = this.bound.group.members.find(
         ({ upstream }) => upstream.address.copy?.seat === seat,
       )
@@ -128,6 +139,7 @@ export abstract class BackendPicker<Bound extends BoundGroup>
     return promise
   }
 
+  /** Its path and query. Undefined: it is no request. */
   get requestTarget(): string | undefined {
     return undefined
   }

@@ -3,14 +3,10 @@ import { ArraySet } from '../../base/array-set.ts'
 import { cachedNowMs } from '../../net/time.ts'
 import { type CopyWork, LONG_RESPONSE_MS } from '../../wire/copies.ts'
 import { addDuration, addFailedDuration, bucketOf, noTurns, OVERDUE_MS } from '../../wire/trial.ts'
-import type { CrashSuspects } from './crash-suspects.ts'
+import { Crash } from './crash-suspects.ts'
 
 /** A client that was asked to close its WebSocket gets this long to tell the program. */
 const CLOSE_MS = 2_000
-/** The connections of a copy that crashes break within this time. */
-const CRASH_MS = 250
-/** A request for a harmless URL may still crash a copy, as by its cookies, but then does so within this time. */
-const FRESH_MS = 1_000
 
 export interface CopyClient {
   /** When its attempt began. */
@@ -19,8 +15,6 @@ export interface CopyClient {
   readonly isEndless: boolean
   /** Whether it asks for an upgrade, or is a TCP connection. */
   readonly tunnel?: boolean
-  /** Its path and query. Undefined: it is no request. */
-  readonly requestTarget: string | undefined
   /** Grows with its upload and with what the copy sends. NaN: the copy waits for this client to read. */
   readonly movedBytes: number
   /** `CopyUse` sets it. `overdue`: it has been counted as a turn that may never end. */
@@ -36,7 +30,7 @@ export class CopyUse {
   #turns = noTurns()
   #begun = 0
   #hasAnswered = false
-  #suspect: { readonly client: CopyClient | undefined; readonly atMs: number } | undefined
+  #crash: Crash | undefined
 
   begin(client: CopyClient): void {
     client.copyProgress = 'sent'
@@ -55,19 +49,10 @@ export class CopyUse {
     this.#hasAnswered ||= status !== 0
   }
 
-  /** For a request whose connection has broken. The youngest request may have crashed the copy, and harmless URLs count last. */
-  isSuspect(lost: CopyClient, suspects: CrashSuspects): boolean {
-    const atMs = cachedNowMs()
-    if (this.#suspect === undefined || atMs - this.#suspect.atMs > CRASH_MS) {
-      const open = [...this.#clients]
-        .filter((each) => each.requestTarget !== undefined && each.copyProgress !== 'answered')
-        .sort((a, b) => a.sentMs - b.sentMs)
-      const client =
-        open.findLast(({ requestTarget }) => !suspects.isHarmless(requestTarget!)) ??
-        open.findLast(({ sentMs }) => atMs - sentMs < FRESH_MS)
-      this.#suspect = { client, atMs }
-    }
-    return this.#suspect.client === lost
+  /** For a request whose connection has just broken. */
+  get crash(): Crash {
+    if (this.#crash?.isOver !== false) this.#crash = new Crash()
+    return this.#crash
   }
 
   /** A response that had begun has broken off. */

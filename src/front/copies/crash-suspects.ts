@@ -1,6 +1,41 @@
 /** What a shard remembers of requests to copies, to find the one that has crashed a copy. Each is known by its path and query. */
+import { cachedNowMs } from '../../net/time.ts'
 
 const TARGETS_MAX = 1_000
+/** The connections of a copy that crashes break within this time. */
+const CRASH_MS = 250
+/** A request for a harmless URL may still crash a copy, as by its cookies, but then does so within this time. */
+const FRESH_MS = 1_000
+
+export interface LostRequest {
+  readonly target: string
+  readonly sentMs: number
+  /** The system resets a connection whose request the program has not read. */
+  readonly wasReset: boolean
+}
+
+/** The requests that one copy has lost at one time. */
+export class Crash {
+  readonly lost: LostRequest[] = []
+  readonly #atMs = cachedNowMs()
+  #verdict: { readonly suspect: LostRequest | undefined } | undefined
+
+  get isOver(): boolean {
+    return cachedNowMs() - this.#atMs > CRASH_MS
+  }
+
+  /** The youngest request that the copy has read may have crashed it, and harmless URLs count last. The first call decides. */
+  suspect(suspects: CrashSuspects): LostRequest | undefined {
+    if (this.#verdict) return this.#verdict.suspect
+    const read = this.lost.filter(({ wasReset }) => !wasReset)
+    const byAge = (read.length > 0 ? read : this.lost).toSorted((a, b) => a.sentMs - b.sentMs)
+    const suspect =
+      byAge.findLast(({ target }) => !suspects.isHarmless(target)) ??
+      byAge.findLast(({ sentMs }) => this.#atMs - sentMs < FRESH_MS)
+    this.#verdict = { suspect }
+    return suspect
+  }
+}
 
 export class CrashSuspects {
   readonly #answered = new Set<string>()

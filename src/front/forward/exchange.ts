@@ -408,7 +408,7 @@ export class Exchange implements AttemptHandler, FileHandler, StepExchange, Body
     const { method } = this.head
     this.#retries ??= new Retries()
     const isLost = how !== 'final' && !NOT_APPLIED.has(failure.phase) && failure.blameless !== true
-    const isFatal = isLost && attempt.picker.lost?.() === true
+    const isFatal = isLost && attempt.picker.lost?.(failure.error) === true
     const error = this.#retries.after(failure, isFatal ? 'final' : how, {
       method,
       isRepeatable: isRepeatable(method, this.#picker!.repeatable),

@@ -96,7 +96,7 @@ export interface Picker {
   /** The response is complete. `trailers`: lines, each with its CR LF. */
   ended?(trailers: string): void
   /** The connection has broken before a response. Returns whether the request is known to crash its targets. */
-  lost?(): boolean
+  lost?(error: AriesError): boolean
   /** The target has broken its response off. */
   broken?(): void
   /** Edits the response that was `answered`, so that the client returns to its target. */

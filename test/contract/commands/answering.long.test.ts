@@ -20,6 +20,7 @@ createServer((request, response) => { ${handler} }).listen(process.env.PORT, '12
 
 const WEB = `if (request.url === '/hang') { process.on('SIGTERM', () => {}); response.end(String(process.pid), () => setImmediate(() => ${BLOCK}))); return }
 if (request.url === '/bug') throw new Error('a bug')
+if (request.url === '/late-bug') { appendFileSync('${fleet.root}/events', 'bug\\n'); ${BLOCK}, 1000); throw new Error('a bug') }
 decodeURIComponent(request.headers.cookie ?? '')
 if (!request.url.startsWith('/slow')) return response.end(String(process.pid))
 appendFileSync('${fleet.root}/events', 'slow\\n')
@@ -180,6 +181,17 @@ await t.test('so does a request for a common URL whose cookie crashes its copy',
   const before = await copiesOf('web')
   t.not(await get(web, '/'), '502')
   t.equal((await fetch(shop.url, { headers: { cookie: 'name=%' } })).status, 502)
+  t.equal(before.filter(({ pid }) => isAlive(pid)).length, 1)
+})
+
+await t.test('requests that the copy has not read do not count as the cause', async (t) => {
+  await shop.settled(5)
+  const before = await copiesOf('web')
+  const fatal = get(web, '/late-bug')
+  await until('a copy has the request', () => shop.events.includes('bug'), PATIENCE_MS)
+  const younger = await Promise.all(Array.from({ length: 20 }, (_, i) => get(web, `/?${i}`)))
+  t.equal(await fatal, '502')
+  t.notOk(younger.includes('502'))
   t.equal(before.filter(({ pid }) => isAlive(pid)).length, 1)
 })
 
