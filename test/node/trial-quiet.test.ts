@@ -124,3 +124,23 @@ t.test('a copy that keeps growing is undone, and one that grows at its start is 
   t.match(finding?.reason, 'the memory of a new copy of the command web on n1 keeps growing')
   t.notOk(run(1, { program: 'command', memoryMiB: (nowMs) => (nowMs < 3_000 ? 70 : 400) }).finding)
 })
+
+t.test('a copy that needs more memory than the old one, and warms up, is accepted', async (t) => {
+  const stories: Record<string, (nowMs: number) => number> = {
+    'it is larger from its start': () => 400,
+    'it loads a model at its first request': (nowMs) => (nowMs < 12_000 ? 70 : 400),
+    'it starts a browser': (nowMs) => 70 + Math.min(330, Math.max(0, nowMs - 15_000) / 10),
+  }
+  for (const [story, mebibytesAt] of Object.entries(stories)) {
+    const memoryMiB = (nowMs: number): number => mebibytesAt(nowMs) + nowMs / 1_000
+    t.equal(run(1, { program: 'command', memoryMiB }).finding?.reason, undefined, story)
+  }
+})
+
+t.test('a copy that leaks with each request is undone when it gets all of them', async (t) => {
+  for (const perSecond of [15, 25, 200]) {
+    const memoryMiB = (nowMs: number): number =>
+      70 + (perSecond * (0.05 * nowMs + Math.max(0, nowMs - 18_000))) / 1_000
+    t.match(run(1, { program: 'command', memoryMiB }).finding?.reason, 'keeps growing')
+  }
+})

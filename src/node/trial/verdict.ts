@@ -33,6 +33,8 @@ const RATE_MEAN_MS = 3_000
 /** The new processes leak if they have grown this often in a row, to twice the memory of the old ones and the margin. */
 const GROWTHS_MIN = 3
 const GROWTH_INTERVAL_MS = 2_000
+/** A copy may jump this often, as when it starts, loads a model, or runs another program. A leak takes many like steps. */
+const JUMPS_MAX = 3
 /** A new copy may be slow at first, as when it compiles its pages. */
 const SILENT_MS = 10_000
 const REQUEST_KINDS: readonly EventKind[] = ['request', 'task', 'command']
@@ -44,6 +46,13 @@ class MemoryCurve {
   #old: MemoryUse = { bytes: 0, workers: 1 }
   #last = { bytes: Number.POSITIVE_INFINITY, atMs: Number.NEGATIVE_INFINITY }
   #growths = 0
+  /** The largest growths of a copy, with its first size, in falling order. */
+  #stepsBytes: number[] = []
+  readonly #isOfCopy: boolean
+
+  constructor(isOfCopy: boolean) {
+    this.#isOfCopy = isOfCopy
+  }
 
   /** Returns the figures if the new code leaks. */
   add({ old, new: fresh }: Record<Side, MemoryUse>, nowMs: number): string | undefined {
@@ -56,11 +65,21 @@ class MemoryCurve {
       return undefined
     this.#growths = grownBytes > 0 ? this.#growths + 1 : 0
     this.#last = { bytes: fresh.bytes, atMs: nowMs }
-    const usualBytes = this.#old.bytes * Math.max(1, fresh.workers / this.#old.workers)
+    const usualBytes = Math.max(
+      this.#old.bytes * Math.max(1, fresh.workers / this.#old.workers),
+      this.#isOfCopy ? this.#addStep(Number.isFinite(grownBytes) ? grownBytes : fresh.bytes) : 0,
+    )
     if (this.#growths < GROWTHS_MIN || fresh.bytes < 2 * usualBytes + MEMORY_MARGIN_BYTES)
       return undefined
     const [now, before] = [fresh, this.#old].map(({ bytes }) => Math.round(bytes / MEBIBYTE))
     return `by ${now} MiB so far; the old code needed ${before} MiB`
+  }
+
+  /** Returns the memory that the copy has taken in jumps. */
+  #addStep(bytes: number): number {
+    this.#stepsBytes = [...this.#stepsBytes, bytes].sort((a, b) => b - a).slice(0, JUMPS_MAX + 1)
+    const jumpBytesMin = 2 * Math.max(0, this.#stepsBytes.at(-1)!)
+    return this.#stepsBytes.reduce((sum, step) => sum + (step > jumpBytesMin ? step : 0), 0)
   }
 }
 
@@ -281,7 +300,7 @@ export class Verdict {
       for (const [what, use] of uses) {
         const name = `${what} on ${node}`
         const figures = this.#memory
-          .getOrInsertComputed(name, () => new MemoryCurve())
+          .getOrInsertComputed(name, () => new MemoryCurve('command' in use))
           .add(use, nowMs)
         if (figures) return { reason: `the memory of ${name} keeps growing, ${figures}` }
       }
