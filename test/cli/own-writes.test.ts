@@ -42,3 +42,34 @@ t.test('each save of a person counts at once', async (t) => {
     writes.ready(nowMs)
   }
 })
+
+t.test('a program that writes a new name at each start causes no restart', async (t) => {
+  const writes = new OwnWrites()
+  t.equal(writes.judge('/app/static/app.1799419200.js', 400, false), 'own')
+  writes.ready(START_MS)
+  writes.restarting(['/app/server.js'], 9_000)
+  t.equal(writes.judge('/app/static/app.1799419209.js', 9_400, false), 'own')
+  t.equal(writes.judge('/app/static/other.js', 9_400, false), 0)
+})
+
+t.test('a build during a restart counts, unless the first start has built, too', async (t) => {
+  for (const doesBuild of [false, true]) {
+    const writes = new OwnWrites()
+    if (doesBuild) writes.judge('dist/a.js', 400, true)
+    writes.ready(START_MS)
+    writes.restarting(['src/b.ts'], 9_000)
+    t.equal(writes.judge('dist/b.js', 9_400, true), doesBuild ? 'own' : 0)
+  }
+})
+
+t.test('a file that a person has saved during the first start counts again', async (t) => {
+  const writes = new OwnWrites()
+  writes.judge('a.py', 400, false)
+  writes.ready(START_MS)
+  for (const atMs of [9_000, 60_000, 80_000]) {
+    writes.judge('a.py', atMs, false)
+    writes.restarting(['a.py'], atMs)
+    writes.ready(atMs + START_MS)
+  }
+  t.type(writes.judge('a.py', 80_400, false), 'number')
+})

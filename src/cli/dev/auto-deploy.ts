@@ -1,5 +1,6 @@
 /** `aries dev` deploys changed code automatically and reports the result. */
 import { statSync } from 'node:fs'
+import { dirname } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import { count } from '../../admin/text.ts'
 import { toAriesError } from '../../base/errors.ts'
@@ -24,6 +25,7 @@ export class AutoDeploy {
   readonly #watch: CodeWatch
   readonly #build: ProjectBuild
   readonly #ownWrites = new OwnWrites()
+  readonly #beganMs = Date.now()
   /** Changed files that have to rest before they count. */
   readonly #resting = new Map<string, NodeJS.Timeout>()
   readonly #looping = new Set<string>()
@@ -59,6 +61,11 @@ export class AutoDeploy {
 
   /** The first copies of the commands have started or failed. */
   haveStarted(): void {
+    // The watch has not reported the built files that have kept their content.
+    for (const file of this.#watch.files) {
+      const atMs = this.#commands?.isBuilt(file) ? changeTimeOf(file) : 0
+      if (atMs > this.#beganMs) this.#ownWrites.judge(file, atMs, true)
+    }
     this.#ownWrites.ready(Date.now())
   }
 
@@ -164,11 +171,11 @@ export class AutoDeploy {
   }
 }
 
-/** A file that is moved into place keeps its `mtime`, which may be old. */
+/** A file that is moved into place keeps its `mtime`, which may be old. The deletion of a file changes its folder. */
 function changeTimeOf(file: string): number {
   try {
     return statSync(file).ctimeMs
   } catch {
-    return Date.now()
+    return changeTimeOf(dirname(file))
   }
 }

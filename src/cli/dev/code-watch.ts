@@ -130,6 +130,10 @@ export class CodeWatch {
     return this.#checks
   }
 
+  get files(): Iterable<string> {
+    return this.#files.keys()
+  }
+
   isImported(file: string): boolean {
     return this.#imported.has(file)
   }

@@ -21,15 +21,18 @@ export class OwnWrites {
   #beganMs = 0
   #readyMs = Number.POSITIVE_INFINITY
   #firstReadyMs = Number.POSITIVE_INFINITY
-  readonly #ofFirstStart = new Set<string>()
+  /** The files that the first start has written, and when the last start that wrote each had begun. */
+  readonly #ofStarts = new Map<string, number>()
+  /** The first start has written built files. Otherwise those come from a compiler beside `aries dev`. */
+  #doesBuild = false
   readonly #histories = new Map<string, History>()
 
   /** The commands restart because of these files. */
   restarting(files: Iterable<string>, nowMs: number): void {
     this.#beganMs = nowMs
     this.#readyMs = Number.POSITIVE_INFINITY
-    for (const file of files) {
-      const history = this.#histories.get(file)
+    for (const name of new Set(Array.from(files, nameOf))) {
+      const history = this.#histories.get(name)
       if (history) history.restarts++
     }
   }
@@ -44,16 +47,28 @@ export class OwnWrites {
    * restart is followed by a change of it.
    */
   judge(file: string, atMs: number, isBuilt: boolean): number | 'own' | 'looping' {
-    if (atMs <= this.#firstReadyMs) this.#ofFirstStart.add(file)
-    const isSuspect = this.#ofFirstStart.has(file)
-    const isInStart = atMs <= this.#firstReadyMs || (atMs > this.#beganMs && atMs <= this.#readyMs)
-    if (isInStart && (isSuspect || isBuilt)) return 'own'
-    const last = this.#histories.get(file)
+    const name = nameOf(file)
+    const isInFirstStart = atMs <= this.#firstReadyMs
+    const isInStart = atMs > this.#beganMs && atMs <= this.#readyMs
+    this.#doesBuild ||= isInFirstStart && isBuilt
+    if (isInFirstStart || (isInStart && this.#ofStarts.has(name))) {
+      this.#ofStarts.set(name, this.#beganMs)
+      return 'own'
+    }
+    if (isInStart && isBuilt && this.#doesBuild) return 'own'
+    // The last start has left it alone, so a person has saved it during the first.
+    if (this.#ofStarts.get(name) !== this.#beganMs) this.#ofStarts.delete(name)
+    const last = this.#histories.get(name)
     const gapMs = atMs - Math.max(this.#readyMs, last?.atMs ?? 0)
     const isEcho = gapMs < ECHO_MS || Math.abs(gapMs - (last?.gapMs ?? 0)) < SAME_PACE_MS
-    const before = last?.restarts ?? (isSuspect ? SUSPECT : 0)
+    const before = last?.restarts ?? (this.#ofStarts.has(name) ? SUSPECT : 0)
     const restarts = isEcho ? before : Math.floor(before / 2)
-    this.#histories.set(file, { atMs, gapMs, restarts })
+    this.#histories.set(name, { atMs, gapMs, restarts })
     return RESTS_MS[restarts] ?? 'looping'
   }
+}
+
+/** Files whose paths differ only in a time, a pid or a hash count as one. */
+function nameOf(file: string): string {
+  return file.replace(/[a-z\d]+/gi, (word) => (/\d/.test(word) ? '0' : word))
 }

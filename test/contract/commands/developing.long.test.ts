@@ -72,7 +72,8 @@ const write = (name) => {
   fs.writeFileSync(name, String(Math.random()))
 }
 const text = fs.readFileSync('lib/text.py')
-for (const name of ['generated.js', 'dist/' + process.pid + '.js']) write(name)
+fs.rmSync('pages', { recursive: true, force: true })
+for (const name of ['generated.js', 'dist/' + process.pid + '.js', 'pages/' + Date.now() + '.js']) write(name)
 const data = ['app.log', 'app.db', 'lib/state.json', '__pycache__/a.py', '.next/a.js', 'views/a.php']
 setInterval(() => data.forEach(write), 50)
 require('node:http').createServer((_, response) => response.end(text)).listen(process.env.PORT)`,
