@@ -43,7 +43,7 @@ export class CommandCode {
   otherName: string | undefined
   readonly #deps: SeatDeps
   readonly #node: string
-  readonly #release: Config
+  readonly #source: CodeSource
   /** Why its first copies must not be open to other machines. */
   readonly #guard: string | undefined
   readonly #crashes: (CopyEnd & {
@@ -58,14 +58,11 @@ export class CommandCode {
   #periods = [noTurns(), noTurns()] as const
   #periodMs: number
 
-  constructor(
-    deps: SeatDeps,
-    { node, isDev }: CommandPlace,
-    { config, generation, all, isNew }: CodeSource,
-  ) {
+  constructor(deps: SeatDeps, { node, isDev }: CommandPlace, source: CodeSource) {
+    const { config, generation, all, isNew } = source
     this.#deps = deps
     this.#node = node
-    this.#release = all
+    this.#source = source
     this.#guard = isNew && !isDev ? guardOf(all, config.name) : undefined
     this.#isNew = isNew && !isDev
     this.#probe = probeTermsOf(all, config)
@@ -96,11 +93,8 @@ export class CommandCode {
 
   /** Finds out whether it is the earlier code under a new name. */
   follow(earlier: CommandCode): void {
-    const [own, other] = [this, earlier].map((code) => ({
-      config: code.config,
-      all: code.#release,
-    }))
-    if (isRenamed(own!, other!)) [this.otherName, earlier.otherName] = [earlier.name, this.name]
+    if (isRenamed(this.#source, earlier.#source))
+      [this.otherName, earlier.otherName] = [earlier.name, this.name]
     else if (earlier.otherName === this.name) earlier.otherName = undefined
   }
 
@@ -160,12 +154,13 @@ export class CommandCode {
   /** `current`: the configuration that the node has now, which may name further secrets. */
   start(seat: Seat, current: Pick<Config, 'secretVariables'>): void {
     const { config } = this
-    const { release, jobs } = this.#release
-    const secretVariables = [this.#release, current].flatMap((each) => each.secretVariables ?? [])
+    const { all } = this.#source
+    const { release, jobs } = all
+    const secretVariables = [all, current].flatMap((each) => each.secretVariables ?? [])
     const file = join(dirname(jobs.output), 'commands', `${this.#node}-${this.name}-${seat.index}`)
     seat.start({
       config,
-      env: commandEnvironment({ ...this.#release, secretVariables }, config),
+      env: commandEnvironment({ ...all, secretVariables }, config),
       openFailure: this.#guard && !seat.hasBeenReady ? openWords(this.#guard) : undefined,
       probe: this.#probe,
       isNew: this.#isNew && !seat.hasBeenReady,
