@@ -22,6 +22,8 @@ const PROGRAMS = ['command', 'stop-first command', 'task', 'worker'] as const
 interface Story {
   readonly program: (typeof PROGRAMS)[number]
   readonly fails?: (at: { side: Side; nowMs: number; chance: number }) => boolean
+  /** How long a request takes to fail, if that is more than a second. */
+  readonly failureMs?: number
   readonly memoryMiB?: (nowMs: number) => number
 }
 
@@ -39,7 +41,7 @@ function shareOf({ program }: Story, order: TrialOrder): number {
 }
 
 function run(seed: number, story: Story): TrialInfo & { readonly endMs: number } {
-  const { program, fails, memoryMiB } = story
+  const { program, fails, failureMs, memoryMiB } = story
   const random = seededRandom(seed)
   const kind = program === 'worker' ? 'request' : program === 'task' ? 'task' : 'command'
   const command = { name: NAME, copies: 1, isAdded: false, stopsFirst: program !== 'command' }
@@ -70,15 +72,21 @@ function run(seed: number, story: Story): TrialInfo & { readonly endMs: number }
   })
   let order = course.round([], [], 0)
   let nowMs = 0
+  const later = new Map<number, Record<Side, Tally[]>>()
+  const talliesAt = (ms: number) => later.getOrInsert(ms, { old: [], new: [] })
   for (; !order.info.isOver; nowMs += 500) {
-    const tallies: Record<Side, Tally[]> = { old: [], new: [] }
+    const tallies = talliesAt(nowMs)
     // Nodes report the last minutes of a command with `stop-first` at once.
     const past = nowMs === 0 && program === 'stop-first command' ? 60 : 0
     for (let i = past + Number((nowMs / 500 + seed) % 10 === 0); i > 0; i--) {
       const side = random.next() < shareOf(story, order) ? 'new' : 'old'
       const serverErrors = Number(fails?.({ side, nowMs, chance: random.next() }) ?? false)
       const worker = kind === 'request' && { worker: WORKER }
-      tallies[side].push({ ...noTurns(), name: NAME, kind, turns: 1, serverErrors, ...worker })
+      const tally = { ...noTurns(), name: NAME, kind, turns: 1, ...worker } as const
+      if (failureMs && serverErrors) {
+        talliesAt(nowMs + 1_000)[side].push({ ...tally, overdue: 1 })
+        talliesAt(nowMs + failureMs)[side].push({ ...tally, serverErrors, overdueEnded: 1 })
+      } else tallies[side].push({ ...tally, serverErrors })
     }
     const use = (mebibytes = 70) => ({ bytes: mebibytes * MEBIBYTE, workers: 1 })
     const copyMemory = [{ command: NAME, old: use(), new: use(memoryMiB?.(nowMs)) }]
@@ -100,6 +108,10 @@ for (const program of PROGRAMS) {
     t.ok(medianMs < 60_000, `after ${medianMs} ms`)
   })
 
+  t.test(`a ${program} whose requests all fail after a timeout is undone`, async (t) => {
+    t.equal(undoneOf({ program, fails: ({ side }) => side === 'new', failureMs: 3_000 }), 50)
+  })
+
   t.test(`a ${program} that has always failed some requests is accepted`, async (t) => {
     t.equal(undoneOf({ program, fails: ({ chance }) => chance < 0.2 }), 0)
     t.equal(undoneOf({ program, fails: () => true }), 0)
@@ -115,6 +127,7 @@ for (const program of PROGRAMS) {
       const fromMs = program === 'worker' ? 3_000 : 18_000
       const fails = ({ nowMs }: { nowMs: number }) => nowMs > fromMs && nowMs < fromMs + forMs
       t.equal(undoneOf({ program, fails }), 0)
+      t.equal(undoneOf({ program, fails, failureMs: 3_000 }), 0, 'also with timeouts')
     }
   })
 }

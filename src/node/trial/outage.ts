@@ -28,8 +28,10 @@ export class Outage {
   #activeMs = Number.NaN
 
   add(tally: Tally, side: Side, nowMs: number): void {
-    const { bad, all } = failuresOf(tally)
-    const { worker } = tally
+    const { worker, turns, overdue = 0 } = tally
+    const { bad } = failuresOf(tally)
+    // A request that is only overdue may still fail.
+    const all = turns - overdue
     if (side === 'old') {
       const isComparable = worker === undefined || this.workers.has(worker)
       if (this.#failures < COMPARED_FROM || !isComparable || all === 0) return
