@@ -10,18 +10,18 @@ type Code = Pick<Config, 'codeRelease' | 'codeStart' | 'classes' | 'tasks' | 'co
 export class GenerationReleases {
   readonly #byGeneration = new Map<number, Code & { readonly environmentEdits: number }>()
 
-  /** The processes of the generation run the code of this configuration. */
-  pin(generation: number, config: Code): void {
-    const edits = this.codeOf(generation)?.environmentEdits ?? environmentEdits()
+  /** The processes of the generation run the code of this configuration. After an undo, the next deploy may have the same number. */
+  pin(generation: number, config: Code, edits = environmentEdits()): void {
     this.#byGeneration.set(generation, { ...config, environmentEdits: edits })
   }
 
   /** Takes note of modules that a changed configuration adds, and forgets the generations before `running`. */
   follow(config: Code, running: readonly number[]): void {
     const oldest = Math.min(...running)
-    for (const [generation, { codeRelease }] of this.#byGeneration) {
+    for (const [generation, own] of this.#byGeneration) {
       if (generation < oldest) this.#byGeneration.delete(generation)
-      else if (codeRelease === config.codeRelease) this.pin(generation, config)
+      else if (own.codeRelease === config.codeRelease)
+        this.pin(generation, config, own.environmentEdits)
     }
   }
 
