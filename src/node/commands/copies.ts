@@ -284,8 +284,11 @@ export class Copies {
   #followDrain(): void {
     if (!this.#isDrained) this.#drain = undefined
     if (!this.#drain || !this.#fronts.haveSeen(this.#drain.version)) return
-    for (const { name } of this.#all)
-      if (this.#fronts.isServedElsewhere(name)) this.#drain.left.add(name)
+    for (const { name, config } of this.#all) {
+      // A push or a rollback may move a command here, and the copies elsewhere then end.
+      if (config.pin?.every((id) => id === this.#init.node)) this.#drain.left.delete(name)
+      else if (this.#fronts.isServedElsewhere(name)) this.#drain.left.add(name)
+    }
   }
 
   #advance(code: CommandCode): void {

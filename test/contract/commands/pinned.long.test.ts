@@ -11,6 +11,7 @@ const shop = await Shop.open(t, { ARIES_ENVIRONMENT_FILE: environment, PAYMENT_K
 const { fleet, web } = shop
 /** It takes its time to save. */
 const SAVES = `process.on('SIGTERM', () => setTimeout(() => process.exit(note('saved')), 1_500))`
+const NEEDS_KEY = `if (process.env.PAYMENT_KEY === 'broken') process.exit(note('saved') ?? 3)`
 
 function configure(name: string, pin: string, push: object = {}): void {
   shop.configure({
@@ -27,11 +28,13 @@ async function push(trial = '0'): Promise<{ code: number | null; text: string }>
 
 await t.test('push.before runs on the node of the pinned command', async (t) => {
   configure('clock', 'n2', { linkedFolders: ['db'], before: 'true' })
-  shop.code('v1', { before: SAVES })
+  shop.code('v1', { before: `${SAVES}\n${NEEDS_KEY}` })
   t.match(await push(), { code: 0, text: /push\.before runs on n2/ })
 })
 
 await t.test('a push of the same files brings a changed secret to the copy, once', async (t) => {
+  writeFileSync(environment, 'PAYMENT_KEY=broken\n')
+  t.match(await push(), { code: 1, text: /ended with code 3/ })
   writeFileSync(environment, 'PAYMENT_KEY=new\n')
   t.match(await push(), { code: 0, text: /environment changed on: n1, n2/ })
   t.match(JSON.parse(await get(web, '/env')), { PAYMENT_KEY: 'new' })
@@ -60,12 +63,14 @@ for (const [what, name, pin, trial] of [
     mustTakeTurns(t)
   })
 
-await t.test('the same holds for a rollback', async (t) => {
+await t.test('the same holds for a rollback, also to a node that is drained', async (t) => {
   const stop = shop.post()
+  t.match(await fleet.aries('drain', 'n2'), { code: 0 })
   t.match(await fleet.aries('rollback', '--yes'), { code: 0 })
   t.match(await shop.settled(1), [{ node: 'n2', command: 'timer' }])
   t.same(await stop(), ['v1'])
   mustTakeTurns(t)
+  t.match(await fleet.aries('undrain', 'n2'), { code: 0 })
 })
 
 await t.test('in an undo, the old copy waits for the end of the new copy', async (t) => {
