@@ -60,13 +60,14 @@ export class AutoDeploy {
   }
 
   /** The first copies of the commands have started or failed. */
-  haveStarted(): void {
-    // The watch has not reported the built files that have kept their content.
-    for (const file of this.#watch.files) {
+  async haveStarted(): Promise<void> {
+    this.#ownWrites.ready(Date.now())
+    if (!this.#commands) return
+    // The watch reports no built file that has kept its content.
+    for (const file of await this.#watch.flush()) {
       const atMs = this.#commands?.isBuilt(file) ? changeTimeOf(file) : 0
       if (atMs > this.#beganMs) this.#ownWrites.judge(file, atMs, true)
     }
-    this.#ownWrites.ready(Date.now())
   }
 
   /** The cluster is ready. Deploys what has changed since the first `set`. */

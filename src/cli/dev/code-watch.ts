@@ -130,8 +130,11 @@ export class CodeWatch {
     return this.#checks
   }
 
-  get files(): Iterable<string> {
-    return this.#files.keys()
+  /** Reports the changes without delay, and resolves with all sources. */
+  async flush(): Promise<string[]> {
+    this.#checks = this.#checks.then(() => this.#check())
+    await this.#checks
+    return [...this.#files.keys()]
   }
 
   isImported(file: string): boolean {

@@ -155,7 +155,7 @@ export async function dev(options: DevOptions): Promise<number> {
       stopping.promise.then(() => false),
     ])
     if (ready) {
-      deploys.haveStarted()
+      await deploys.haveStarted()
       const readyMs = performance.now() - startedMs
       const { pids } = cluster
       print(bannerText({ config, pids, upstreams, taken, logFolder, readyMs }))
