@@ -3,12 +3,13 @@
  * changed before a `set`, and proxies are slow to read and cannot be cloned.
  *
  * A comparison takes as long as a value is large, however little of it a turn reads. So a process that is short of time
- * compares large values that have never been changed in place only now and then: the watch is then `isBehind`.
+ * compares some large values only now and then, and the watch is then `isBehind`: those that a turn has not got, and those
+ * that a GET has got, if they have never been changed in place.
  */
 import { decodeSection } from './section.ts'
 import { isObject, ValueSnapshot } from './value-snapshot.ts'
 
-/** What each turn compares in any case, in the unit of `ValueSnapshot.cost`: of the values that it has got, and of others. */
+/** What each turn compares in any case, in the unit of `ValueSnapshot.cost`: of each value that a GET has got, and of those that a turn has not got. */
 const READ_COST_MAX = 1_024
 const KEPT_COST_MAX = 256
 /** What it costs to come to a value. */
@@ -36,6 +37,9 @@ interface Watched {
   /** The last search that has compared it. 0: none has. */
   search: number
 }
+
+/** What a search compares in any case: the `small` values that the turn has got, each value that it has `got`, or `all`. */
+export type Extent = 'small' | 'got' | 'all'
 
 const NONE: readonly string[] = []
 
@@ -115,7 +119,7 @@ export class StateWatch {
   find(
     read: ReadonlySet<string>,
     set: ReadonlyMap<string, unknown>,
-    isThorough: boolean,
+    extent: Extent,
   ): readonly string[] {
     this.isBehind = false
     if (this.#lent.size === 0) return NONE
@@ -129,12 +133,13 @@ export class StateWatch {
       if (!set.has(name) && !watched.snapshot.isCurrent) found.push(name)
     }
     const startMs = this.#cost > KEPT_COST_MAX ? performance.now() : undefined
-    if (startMs === undefined || isThorough || hasTime(startMs)) {
+    if (startMs === undefined || extent === 'all' || hasTime(startMs)) {
       for (const [name, watched] of this.#lent) compare(name, watched)
       if (startMs !== undefined) savedMs -= performance.now() - startMs
     } else {
       for (const name of [...set.keys(), ...(this.#suspects ?? NONE)])
         compare(name, this.#lent.get(name))
+      if (extent === 'got') for (const name of read) compare(name, this.#lent.get(name))
       this.#compareCheap(read, compare)
       this.isBehind = done < this.#lent.size
     }

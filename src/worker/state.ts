@@ -21,7 +21,7 @@ import {
   withRank,
 } from './section.ts'
 import { type SectionProvider, SparseSections } from './sparse-sections.ts'
-import { StateWatch } from './state-watch.ts'
+import { type Extent, StateWatch } from './state-watch.ts'
 import { isObject, ValueSnapshot } from './value-snapshot.ts'
 
 /** `this.state` of a worker. A change in an object that `get` has returned is saved, unless the class is `interleaving`. */
@@ -391,14 +391,15 @@ export class SectionState implements State<Record<string, unknown>> {
     this.#isThorough = true
   }
 
-  /** Makes the changes in place part of the running turn. Call it before `touched` and `endTurn`. */
-  keepChanges(): void {
-    for (const name of this.#changedInPlace(this.#isThorough)) this.#changed.set(name, 'set')
+  /** Makes the changes in place part of the running turn. Call it before `touched` and `endTurn`. `isRead`: the turn is a GET or HEAD. */
+  keepChanges(isRead = false): void {
+    const extent = this.#isThorough ? 'all' : isRead ? 'small' : 'got'
+    for (const name of this.#changedInPlace(extent)) this.#changed.set(name, 'set')
     this.#isThorough = false
   }
 
-  #changedInPlace(isThorough = false): readonly string[] {
-    return this.#watch.find(this.#read, this.#changed, isThorough)
+  #changedInPlace(extent: Extent = 'small'): readonly string[] {
+    return this.#watch.find(this.#read, this.#changed, extent)
   }
 
   /**

@@ -172,3 +172,24 @@ t.test(
     t.same(new SectionState(state.sections).get('list'), [1, 4])
   },
 )
+
+t.test('a busy host stores a change in a large value with the turn that has got it', async (t) => {
+  const state = new SectionState()
+  const turn = (code: () => unknown, isRead = false): void => {
+    state.beginTurn()
+    code()
+    state.keepChanges(isRead)
+    state.endTurn()
+  }
+  const items = (of: SectionState) => of.get('items') as object[]
+  turn(() =>
+    state.set(
+      'items',
+      Array.from({ length: 20_000 }, (_, id) => ({ id })),
+    ),
+  )
+  // The reads use up the time for comparisons.
+  while (!state.isBehind) turn(() => items(state), true)
+  turn(() => items(state).push({}))
+  t.equal(items(new SectionState(state.sections)).length, 20_001)
+})

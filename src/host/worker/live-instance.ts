@@ -205,7 +205,7 @@ export class LiveInstance {
     // No later turn of a frozen worker would compare the rest.
     if (mail.whenFrozen === 'runs') this.state.compareAllNext()
     // The messages of a timer do not wait for a commit of what the timer has changed.
-    if (!error && !(turn.mail instanceof OutboundMessagesMail)) this.state.keepChanges()
+    if (!error && !(turn.mail instanceof OutboundMessagesMail)) this.state.keepChanges(mail.isRead)
     const touched = this.isTouched || turn.migrates
     // Nothing changed, and the node is known to own the worker. So no commit is needed.
     const fresh = !touched && commits.fresh
