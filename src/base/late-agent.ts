@@ -16,7 +16,7 @@ export class LateAgent {
   }
 
   async request(options: Dispatcher.RequestOptions): Promise<Dispatcher.ResponseData> {
-    if (this.#isClosed && this.#agent === undefined)
+    if (this.#isClosed)
       throw new Error(
         'the request was not sent, because Aries has already closed this outgoing HTTP client',
       )
