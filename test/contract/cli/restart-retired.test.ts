@@ -12,7 +12,7 @@ t.test(
   async (t) => {
     // The admin port of 0.9.0, whose status lacks `release`. It carries out no change.
     const cluster = { cluster: 'shop', members: [{ id: 'n1', role: 'node', state: 'alive' }] }
-    const status = { id: 'n1', role: 'node', processes: [] }
+    const status = { id: 'n1', role: 'node', processes: [], notes: [] }
     let answers: Record<string, unknown> = {}
     const server = createServer(({ method, url = '' }, response) => {
       if (method === 'GET') response.end(JSON.stringify(answers[url] ?? []))

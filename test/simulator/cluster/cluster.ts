@@ -286,6 +286,8 @@ function configOf(
 ): Config {
   const host = '127.0.0.1'
   const parsed = configSchema.parse({
+    // The kernel knows no owner of a simulated connection.
+    admin: { loopback: true },
     listeners: fronts.map((_, i) => ({ http: `${host}:${FRONT_PORT + i}` })),
     routes: [{ path: '/ledger/:key', worker: CLASS_FILE }],
     front: {
