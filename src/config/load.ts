@@ -297,7 +297,7 @@ function resolveJobs(jobs: Config['jobs'], folder: string, dataPath: DataPath): 
 function resolveSchedules(schedules: Config['schedules'], folder: string): Config['schedules'] {
   return Object.fromEntries(
     Object.entries(schedules).map(([name, entry]) => {
-      return [name, { ...entry, worker: resolve(folder, entry.worker) }]
+      return [name, 'worker' in entry ? { ...entry, worker: resolve(folder, entry.worker) } : entry]
     }),
   )
 }

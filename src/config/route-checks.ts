@@ -96,7 +96,8 @@ export async function checkRoutes(
     await modules.add('worker', listener.worker, path)
     for (const words of listenerKeyProblems(listener.key)) document.add([...path, 'key'], words)
   }
-  for (const [path, { worker }] of schedulesIn(document)) await modules.add('worker', worker, path)
+  for (const [path, entry] of schedulesIn(document))
+    if ('worker' in entry) await modules.add('worker', entry.worker, path)
   for (const [path, options] of document.section('classes')) {
     const worker = classSchema.safeParse(options).data?.worker
     if (worker === undefined) continue

@@ -4,11 +4,17 @@ import { toAriesError } from '../base/errors.ts'
 import { isWorkerKey, KEY_BYTES_MAX } from '../base/identity.ts'
 import type { ConfigDocument } from './document.ts'
 import { moduleName } from './module-name.ts'
-import { type Schedule, scheduleSchema } from './schema/schedules.ts'
+import {
+  type CommandSchedule,
+  type Schedule,
+  scheduleSchema,
+  type WorkerSchedule,
+} from './schema/schedules.ts'
 import type { ConfigFile, ModuleName } from './schema.ts'
 import type { KeyPath } from './text/problems.ts'
 
 const PAYLOAD_BYTES_MAX = 2_048
+const COMMANDS_MAX = 200
 
 type ScheduleEntry = ConfigFile['schedules'][string]
 
@@ -21,16 +27,25 @@ export function* schedulesIn(document: ConfigDocument): Generator<[KeyPath, Sche
 }
 
 export async function checkSchedules(document: ConfigDocument): Promise<void> {
+  let commands = 0
   for (const [path, entry] of schedulesIn(document)) {
-    const [key, words] = (await problemOf(entry)) ?? []
+    const own = 'worker' in entry ? workerProblemOf(entry) : nameProblemOf(String(path[1]))
+    const [key, words] = own ?? (await timeProblemOf(entry)) ?? []
     if (words) document.add(key ? [...path, key] : path, words)
+    if ('command' in entry && ++commands === COMMANDS_MAX + 1)
+      document.add(path, `is one too many: a cluster has up to ${COMMANDS_MAX} scheduled commands`)
   }
 }
 
-async function problemOf(
-  entry: ScheduleEntry,
-): Promise<[key: keyof ScheduleEntry | undefined, words: string] | undefined> {
-  const { key, everyMs, cron, timeZone, payload } = entry
+type Problem = [key: keyof WorkerSchedule | undefined, words: string] | undefined
+
+function nameProblemOf(name: string): Problem {
+  return /^\w[\w.:-]*$/.test(name)
+    ? undefined
+    : [undefined, 'is not a valid name of a scheduled command; use letters, digits and `_.:-`']
+}
+
+function workerProblemOf({ key, payload }: WorkerSchedule): Problem {
   if (!isWorkerKey(key))
     return [
       'key',
@@ -39,6 +54,11 @@ async function problemOf(
   if (Buffer.byteLength(JSON.stringify(payload ?? null)) > PAYLOAD_BYTES_MAX) {
     return ['payload', `is larger than ${PAYLOAD_BYTES_MAX} bytes`]
   }
+  return undefined
+}
+
+async function timeProblemOf(entry: ScheduleEntry): Promise<Problem> {
+  const { everyMs, cron, timeZone } = entry
   if ((everyMs === undefined) === (cron === undefined)) {
     return [undefined, 'needs either `everyMs` or `cron`']
   }
@@ -61,13 +81,23 @@ async function problemOf(
   }
 }
 
-export function scheduleOf(name: string, entry: ScheduleEntry): Schedule {
+export function scheduleOf(name: string, entry: WorkerSchedule): Schedule {
   const { key, payload } = entry
   return { name, key, rule: ruleOf(entry), ...(payload !== undefined && { payload }) }
 }
 
-function ruleOf({ everyMs, cron, timeZone = 'UTC' }: ScheduleEntry): AlarmRule {
+export function ruleOf({ everyMs, cron, timeZone = 'UTC' }: ScheduleEntry): AlarmRule {
   return cron === undefined ? { everyMs: everyMs! } : { cron, timeZone }
+}
+
+export function scheduledCommands({
+  schedules,
+}: Pick<ConfigFile, 'schedules'>): Map<string, CommandSchedule> {
+  return new Map(
+    Object.entries(schedules).filter(
+      (each): each is [string, CommandSchedule] => 'command' in each[1],
+    ),
+  )
 }
 
 /** The schedules of each worker class, with those of a project. */
@@ -75,7 +105,8 @@ export function schedulesByClass(
   schedules: ConfigFile['schedules'],
   ofProject: ReadonlyMap<ModuleName, readonly Schedule[]> = new Map(),
 ): ReadonlyMap<ModuleName, readonly Schedule[]> {
-  const entries = Object.entries(schedules).map(([name, entry]) => {
+  const entries = Object.entries(schedules).flatMap(([name, entry]) => {
+    if (!('worker' in entry)) return []
     return { class: moduleName(entry.worker), schedule: scheduleOf(name, entry) }
   })
   for (const [name, list] of ofProject) {

@@ -118,6 +118,8 @@ export const EXAMPLES: Readonly<Record<string, string>> = {
     'classes:\n  counter: { worker: ../workers/counter.ts, near: { node: n1 } }',
   'schedules.<name>':
     'schedules:\n  nightly: { worker: ../workers/counter.ts, key: all, cron: 0 3 * * * }',
+  'schedules.<name> with command':
+    'schedules:\n  nightly: { command: node nightly.js, cron: 0 3 * * *, timeoutMs: 2h }',
   calls: 'calls: { timeoutMs: 5s }',
   move: 'move: { turnBudgetMs: 5s }',
   deploy: 'deploy: { trialMs: 1m }',

@@ -43,7 +43,7 @@ interface Nested {
 /** Sections that come first, because many others repeat their keys. */
 const FIRST = ['health', 'outliers', 'backends', 'routes', 'listeners']
 /** Sections that describe their first alternative themselves. The other alternatives refer to its keys. */
-const WITH_USUAL_KIND = ['backends.<name>']
+const WITH_USUAL_KIND = ['schedules.<name>', 'backends.<name>']
 const DAY_MS = 86_400_000
 
 const SYNTAX = `- Unknown keys are errors, and a member that finds a mistake keeps its last valid configuration. \`aries check\` validates both files.

@@ -1,28 +1,33 @@
-/** Alarms that the configuration sets for workers. */
+/** Alarms that the configuration sets for workers, and commands that run at set times. */
 import { z } from 'zod'
 import type { AlarmRule } from '../../base/alarm-rule.ts'
 import { KEY_BYTES_MAX } from '../../base/identity.ts'
-import { quantity } from './values.ts'
+import { commandLine, commandSchema } from './command.ts'
+import { id, oneOrMore, quantity } from './values.ts'
 
-export const scheduleSchema = z
+const timeKeys = {
+  everyMs: quantity('ms', 1_000, 1e12)
+    .optional()
+    .describe('Interval in milliseconds, at least a second. Required unless `cron` is set.'),
+  cron: z
+    .string()
+    .optional()
+    .describe(
+      'Cron expression with five fields: minute, hour, day of the month, month, day of the week. For example `30 3 * * MON`.',
+    ),
+  timeZone: z
+    .string()
+    .optional()
+    .describe('Time zone of `cron`, for example `Europe/Berlin`. Default: UTC.'),
+}
+
+export const workerScheduleSchema = z
   .strictObject({
     worker: z
       .string()
       .describe('Module of the worker class, relative to this file. The class needs no route.'),
     key: z.string().min(1).max(KEY_BYTES_MAX).describe('Key of the worker.'),
-    everyMs: quantity('ms', 1_000, 1e12)
-      .optional()
-      .describe('Interval in milliseconds, at least a second. Required unless `cron` is set.'),
-    cron: z
-      .string()
-      .optional()
-      .describe(
-        'Cron expression with five fields: minute, hour, day of the month, month, day of the week. For example `30 3 * * MON`.',
-      ),
-    timeZone: z
-      .string()
-      .optional()
-      .describe('Time zone of `cron`, for example `Europe/Berlin`. Default: UTC.'),
+    ...timeKeys,
     payload: z
       .unknown()
       .optional()
@@ -30,11 +35,38 @@ export const scheduleSchema = z
   })
   .describe('Calls `alarm` of one worker at an interval or at the times of a cron expression.')
 
+const commandScheduleSchema = z
+  .strictObject({
+    command: commandLine.describe(
+      'The program. A string runs in a shell, and a list does not. It runs in the top folder of the current release.',
+    ),
+    ...timeKeys,
+    env: commandSchema.shape.env.describe(
+      'Further variables of the program. Absent: it has the variables of commands.',
+    ),
+    pin: oneOrMore(id, 1_000)
+      .optional()
+      .describe('The only nodes that run the program: one id, or a list. Default: all.'),
+    timeoutMs: quantity('ms', 1_000, 2 ** 31 - 1)
+      .optional()
+      .describe(
+        'Time in milliseconds after which a run is ended, and counts as failed. Default: no limit.',
+      ),
+  })
+  .describe(
+    'Runs a program on one node, at most once for each due time, and never beside its last run.',
+  )
+
+export const scheduleSchema = z.union([workerScheduleSchema, commandScheduleSchema])
+
+export type WorkerSchedule = z.output<typeof workerScheduleSchema>
+export type CommandSchedule = z.output<typeof commandScheduleSchema>
+
 export const schedulesSchema = z
   .record(z.string().min(1).max(100), scheduleSchema)
   .default({})
   .describe(
-    'Alarms that Aries sets for workers, even if they have never had a request. The key is the name that `alarm` receives. Changes take effect at once, and `aries schedules` shows the next times. See docs/reference/worker.md.',
+    'Commands that run at set times (docs/reference/runs.md), and alarms that Aries sets for workers, even if they have never had a request (docs/reference/worker.md). The key is the name of the schedule, which `alarm` receives. Changes take effect at once, and `aries schedules` shows the next times.',
   )
 
 export interface Schedule {

@@ -13,7 +13,7 @@ import { realWorld } from '../../base/world.ts'
 import { scheduleOf } from '../../config/schedules.ts'
 import { resolveClasses } from '../../config/schema/classes.ts'
 import { callsSchema, hostSchema } from '../../config/schema/members.ts'
-import { schedulesSchema } from '../../config/schema/schedules.ts'
+import { workerScheduleSchema } from '../../config/schema/schedules.ts'
 import type { ClassConfig, Schedule } from '../../config/schema.ts'
 import { nodeTransport } from '../../net/node-transport.ts'
 import { Links } from '../../wire/links.ts'
@@ -383,7 +383,8 @@ function schedulesOf(
   classes: TestClasses,
 ): Map<string, Schedule[]> {
   const found = new Map<string, Schedule[]>()
-  for (const [name, entry] of Object.entries(schedulesSchema.parse(given))) {
+  for (const [name, written] of Object.entries(given)) {
+    const entry = workerScheduleSchema.parse(written)
     if (!Object.hasOwn(classes, entry.worker)) throw unknownClass(entry.worker)
     const schedule = scheduleOf(name, entry)
     checkedRule(schedule.rule)
