@@ -3,7 +3,7 @@ import { FULL, NO_TARGET } from '../../placement/request-chooser.ts'
 import type { Affinity } from '../../route/step.ts'
 import type { CopyClient, CopyUse } from '../copies/copy-use.ts'
 import type { CopyWait } from '../copies/copy-wait.ts'
-import type { CrashSuspects } from '../copies/crash-suspects.ts'
+import type { Crash, CrashSuspects, LostRequest } from '../copies/crash-suspects.ts'
 import type { CopyFacts } from '../copies/known-copies.ts'
 import type { RouteMeter } from '../metrics/meters.ts'
 import type { AttemptFailure, PickerOwner } from '../plan/plan.ts'
@@ -14,8 +14,18 @@ import type { UpstreamGroup } from './upstream-group.ts'
 
 /** How long a request waits while its command has no copy. A node soon explains why a copy refuses connections. */
 const COPY_WAIT_MS = { awaited: 60_000, unexplained: 2_000 }
-/** How long a lost request waits for the other losses of its copy. A suspect then waits for the news of the crash, and for the next copy in that seat. */
-const SUSPECT_WAIT_MS = { others: 10, news: 1_000, successor: 10_000 }
+/**
+ * How long a lost request waits for the other losses of its copy. A suspect then waits for the news of the crash, and
+ * for the next copy in that seat. `unlikely`: the whole wait of each suspect but the first.
+ */
+const SUSPECT_WAIT_MS = { others: 10, news: 1_000, successor: 10_000, unlikely: 3_000 }
+
+/** The first loss of a request at a copy. */
+interface Loss {
+  readonly copy: CopyFacts
+  readonly crash: Crash
+  readonly request: LostRequest
+}
 
 export interface UpstreamBalance extends Balance {
   readonly upstreams: Upstreams
@@ -51,8 +61,7 @@ export abstract class BackendPicker<Bound extends BoundGroup>
   copyProgress: CopyClient['copyProgress'] = 'sent'
   /** Set while it waits for a copy. */
   #retry: (() => boolean) | undefined
-  /** The first copy that has lost the request. `isSuspect`: until the next choice. */
-  #loss: { readonly copy: CopyFacts; isSuspect: (() => boolean) | undefined } | undefined
+  #loss: Loss | undefined
   /** The copy that the next choice prefers. */
   #successor: number | undefined
   #draw: number | undefined
@@ -80,10 +89,9 @@ export abstract class BackendPicker<Bound extends BoundGroup>
 
   override pick(failure?: AttemptFailure): Target | Promise<Target> {
     this.#clients?.delete(this)
-    if (this.#loss?.isSuspect === undefined) return super.pick(failure)
-    const { copy, isSuspect } = this.#loss
-    this.#loss.isSuspect = undefined
-    return this.#awaitSuccessor(copy, isSuspect, failure)
+    if (this.#loss === undefined || this.#loss.request.isRetried) return super.pick(failure)
+    this.#loss.request.isRetried = true
+    return this.#awaitSuccessor(this.#loss, failure)
   }
 
   lost({ cause }: AriesError): boolean {
@@ -91,25 +99,30 @@ export abstract class BackendPicker<Bound extends BoundGroup>
     if (!use || target === undefined || !copy) return false
     const { suspects } = this.balance
     const wasReset = (cause as NodeJS.ErrnoException | undefined)?.code !== undefined
-    const request = { target, sentMs: this.sentMs, wasReset }
+    const request = { target, sentMs: this.sentMs, wasReset, isRetried: false }
     const { crash } = use
     // A second attempt at the same copy is no further request.
     if (this.#loss?.copy.id !== copy.id) crash.lost.push(request)
-    this.#loss ??= { copy, isSuspect: () => crash.suspect(suspects) === request }
-    if (this.#loss.copy.id !== copy.id) suspects.onLostTwice(target)
-    return suspects.isFatal(target)
+    this.#loss ??= { copy, crash, request }
+    const isSecond = this.#loss.copy.id !== copy.id
+    if (isSecond) suspects.onLostTwice(target)
+    const isFatal = suspects.isFatal(target)
+    if (isSecond || isFatal) crash.isSolved = this.#loss.crash.isSolved = true
+    return isFatal
   }
 
   /** A request that may have crashed a copy is sent again to the successor of that copy, so that the others keep serving. */
   #awaitSuccessor(
-    { id, seat }: CopyFacts,
-    isSuspect: () => boolean,
+    { copy: { id, seat }, crash, request }: Loss,
     failure: AttemptFailure | undefined,
   ): Promise<Target> {
     this.resign(failure)
     const isOver = (waitedMs: number): boolean => {
       if (waitedMs < SUSPECT_WAIT_MS.others) return false
-      if (!isSuspect()) return true
+      const suspects = crash.suspects(this.balance.suspects)
+      const rank = suspects.indexOf(request)
+      if (rank < 0 || (rank > 0 && waitedMs > SUSPECT_WAIT_MS.unlikely)) return true
+      if (suspects.find(({ isRetried }) => isRetried) !== request) return false
       const next = this.bound.group.members.find(
         ({ upstream }) => upstream.address.copy?.seat === seat,
       )
@@ -241,6 +254,7 @@ export abstract class BackendPicker<Bound extends BoundGroup>
     this.#use?.answered(this, status)
     if (this.#use !== undefined && status !== 0 && this.requestTarget !== undefined) {
       this.balance.suspects.onAnswered(this.requestTarget)
+      if (this.#loss) this.#loss.request.isRetried = false
       this.#loss = undefined
     }
     if (status === 0) counted.unanswered(slot)

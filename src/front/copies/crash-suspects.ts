@@ -12,28 +12,38 @@ export interface LostRequest {
   readonly sentMs: number
   /** The system resets a connection whose request the program has not read. */
   readonly wasReset: boolean
+  /** It is sent again, and has no response yet. */
+  isRetried: boolean
 }
 
-/** The requests that one copy has lost at one time. */
+/** The requests that one copy has lost at one time. Those that may have crashed it go to its successor one by one. */
 export class Crash {
   readonly lost: LostRequest[] = []
+  /** One of them has ended another copy, too. */
+  isSolved = false
   readonly #atMs = cachedNowMs()
-  #verdict: { readonly suspect: LostRequest | undefined } | undefined
+  #suspects: readonly LostRequest[] | undefined
 
   get isOver(): boolean {
     return cachedNowMs() - this.#atMs > CRASH_MS
   }
 
-  /** The youngest request that the copy has read may have crashed it, and harmless URLs count last. The first call decides. */
-  suspect(suspects: CrashSuspects): LostRequest | undefined {
-    if (this.#verdict) return this.#verdict.suspect
+  /** The requests that may be the cause, the most likely first. The first call decides. */
+  suspects(known: CrashSuspects): readonly LostRequest[] {
+    if (this.isSolved) return []
+    this.#suspects ??= this.#rank(known)
+    return this.#suspects
+  }
+
+  /** The youngest request that the copy has read comes first, and harmless URLs count only if there are no others. */
+  #rank(known: CrashSuspects): LostRequest[] {
     const read = this.lost.filter(({ wasReset }) => !wasReset)
     const byAge = (read.length > 0 ? read : this.lost).toSorted((a, b) => a.sentMs - b.sentMs)
-    const suspect =
-      byAge.findLast(({ target }) => !suspects.isHarmless(target)) ??
-      byAge.findLast(({ sentMs }) => this.#atMs - sentMs < FRESH_MS)
-    this.#verdict = { suspect }
-    return suspect
+    const isFresh = ({ sentMs }: LostRequest): boolean => this.#atMs - sentMs < FRESH_MS
+    const unknown = byAge.filter(({ target }) => !known.isHarmless(target))
+    const first = unknown.pop() ?? byAge.findLast(isFresh)
+    const others = read.length > 0 ? unknown.filter(isFresh).toReversed() : []
+    return first ? [first, ...others] : []
   }
 }
 
