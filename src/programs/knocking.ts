@@ -30,7 +30,8 @@ export function knock({ host, port, sendProxy }: Door, signal: AbortSignal) {
 }
 
 /**
- * The first probe keeps its place in the queue of the program. Further ones follow, because a full queue drops it.
+ * The first probe keeps its place in the queue of the program. Further ones follow, because a full queue drops it,
+ * but only into an empty queue: a serial server may have room for just a few clients.
  * `onProgress`: the program takes or closes connections, so it works on requests whose clients may have left.
  */
 export async function untilAnswer(
@@ -46,8 +47,8 @@ export async function untilAnswer(
   let queued: ReadonlySet<string> | undefined
   let held = new Set<string>()
   while (await sleep(REPEAT_MS, true, { signal: end }).catch(() => false)) {
-    void knockUntil(AbortSignal.timeout(REPEAT_MS))
     const { inodes, hasQueue } = await connectionsAt(door.port)
+    if (!hasQueue) void knockUntil(AbortSignal.timeout(REPEAT_MS))
     // A reset takes a connection from the table, but only the program takes it from its files.
     const files = await socketsOf(new ProcessTree(door.pid).find().map(({ pid }) => pid))
     const hasTaken = hasQueue && queued !== undefined && !inodes.isSubsetOf(queued)

@@ -21,7 +21,7 @@ import {
 } from '../upstreams/upstream-tls.ts'
 import { HEALTH_HEADERS, HEALTH_PATH, healthFault, healthQuestion } from './grpc-health.ts'
 import { http1Fault, responseFault } from './http-check.ts'
-import { tcpFault } from './tcp-check.ts'
+import { relayFault, tcpFault } from './tcp-check.ts'
 
 type Connector = buildConnector.connector
 
@@ -210,6 +210,7 @@ export class HealthChecks {
   async #faultOf(checked: CheckedServer): Promise<string | undefined> {
     const { address, settings } = checked
     if (settings.kind === 'none') return undefined
+    if (isLeftToNode(checked)) return relayFault(address.copy?.relay, settings.timeoutMs)
     if (settings.kind === 'tcp') return tcpFault(this.#connect(checked), settings)
     if (isHttp2(address)) return this.#http2Fault(checked)
     const url = URL.parse(settings.path ?? '/', originOf(address))
@@ -290,6 +291,15 @@ function isSpared({ address, settings, healthy, idleIntervals }: CheckedServer):
   const onlyConnects = address.scheme === 'tcp' && settings.send === undefined && !isAsked(address)
   if (!onlyConnects || !healthy || settings.idleIntervalMs !== undefined) return false
   return idleIntervals > 0 && Math.log2(idleIntervals) % 2 !== 0
+}
+
+/**
+ * The node finds out whether a healthy copy still listens, so only the way to it is checked. A serial server may let only
+ * a few connections wait, and checks would take those places during a long request.
+ */
+function isLeftToNode({ address, settings, healthy, isFirst, contradictions }: CheckedServer) {
+  const onlyConnects = settings.kind === 'tcp' && settings.send === undefined && !isAsked(address)
+  return address.copy !== undefined && onlyConnects && healthy && !isFirst && contradictions === 0
 }
 
 /** Another port belongs to another program, which expects no PROXY header, and need not speak HTTP/2. */

@@ -1,6 +1,8 @@
 /** The health check that opens a connection, and may send a text and wait for one. */
 import type { Socket } from 'node:net'
+import type { Address } from '../../base/address.ts'
 import { afterRunning } from '../../net/time.ts'
+import { knock } from '../../programs/knocking.ts'
 
 interface TcpCheck {
   readonly send?: string | undefined
@@ -43,4 +45,17 @@ export function tcpFault(
       })
     })
   })
+}
+
+/** Checks the relay of a copy, but not the copy. Undefined `relay`: the copy runs on this machine. */
+export async function relayFault(
+  relay: Address | undefined,
+  timeoutMs: number,
+): Promise<string | undefined> {
+  if (relay === undefined) return undefined
+  const late = new AbortController()
+  const stopWaiting = afterRunning(timeoutMs, () => late.abort())
+  const result = await knock({ ...relay, sendProxy: undefined }, late.signal)
+  stopWaiting()
+  return result === 'answered' ? undefined : 'the relay of its node does not answer'
 }

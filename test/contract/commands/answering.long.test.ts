@@ -21,6 +21,7 @@ createServer((request, response) => { ${handler} }).listen(process.env.PORT, '12
 const WEB = `if (request.url === '/hang') { process.on('SIGTERM', () => {}); response.end(String(process.pid), () => setImmediate(() => ${BLOCK}))); return }
 if (request.url === '/bug') throw new Error('a bug')
 if (request.url === '/late-bug') { appendFileSync('${fleet.root}/events', 'bug\\n'); ${BLOCK}, 1000); throw new Error('a bug') }
+if (request.url.startsWith('/item')) return void setTimeout(() => { if (request.url === '/item/bug') throw new Error('a bug'); response.end('item') }, 40)
 decodeURIComponent(request.headers.cookie ?? '')
 if (!request.url.startsWith('/slow')) return response.end(String(process.pid))
 appendFileSync('${fleet.root}/events', 'slow\\n')
@@ -28,7 +29,7 @@ const timer = setInterval(() => existsSync('${fleet.root}/go') && response.end('
 
 /** It serves one connection at a time. */
 const SERIAL = `use IO::Socket::INET; $SIG{PIPE} = 'IGNORE';
-my $server = IO::Socket::INET->new(LocalAddr => '127.0.0.1', LocalPort => $ENV{PORT}, Listen => 128) or die $!;
+my $server = IO::Socket::INET->new(LocalAddr => '127.0.0.1', LocalPort => $ENV{PORT}, Listen => $ARGV[0] // 128) or die $!;
 while (my $client = $server->accept) {
   my $line = <$client> or next;
   while (<$client>) { last if /^\\r?$/ }
@@ -119,7 +120,7 @@ await t.test('readyPath is asked with the host of the route', async (t) => {
   configure({
     named: { command: 'node named.js', readyPath: '/up' },
     reports: { command: 'perl serial.pl' },
-    downloads: { command: 'perl serial.pl' },
+    downloads: { command: 'perl serial.pl 2' },
   })
   await fleet.push()
   t.equal((await shop.settled(5)).length, 5)
@@ -142,7 +143,9 @@ await t.test('a copy that hangs is avoided and replaced, and busy copies stay', 
   const pids = await Promise.all(Array.from({ length: 20 }, () => get(web, '/')))
   t.equal(new Set(pids).size, 1, 'the other copy gets all requests')
   await until('the copy is killed', () => !isAlive(hung), PATIENCE_MS)
-  t.equal(await download, '.'.repeat(30))
+  const [behind, downloaded] = await Promise.all([get(web, '/downloads/'), download])
+  t.equal(downloaded, '.'.repeat(30))
+  t.equal(behind, '', 'checks and probes have left room in a short queue')
   await Promise.all(reports)
   const after = await shop.settled(5)
   t.same(
@@ -192,6 +195,16 @@ await t.test('requests that the copy has not read do not count as the cause', as
   const younger = await Promise.all(Array.from({ length: 20 }, (_, i) => get(web, `/?${i}`)))
   t.equal(await fatal, '502')
   t.notOk(younger.includes('502'))
+  t.equal(before.filter(({ pid }) => isAlive(pid)).length, 1)
+})
+
+await t.test('a fatal request among many other URLs spares the other copy', async (t) => {
+  await shop.settled(5)
+  const before = await copiesOf('web')
+  const fatal = get(web, '/item/bug')
+  const younger = await Promise.all(Array.from({ length: 20 }, (_, i) => get(web, `/item/${i}`)))
+  t.equal(await fatal, '502')
+  t.same(younger, Array(20).fill('item'))
   t.equal(before.filter(({ pid }) => isAlive(pid)).length, 1)
 })
 

@@ -153,7 +153,7 @@ export class CopyProcess {
     for (let refusals = 0; refusals < REFUSALS.max;) {
       this.#judgePort(this.#isWide)
       await sleep(REFUSALS.intervalMs, undefined, { signal })
-      refusals = (await isRefusing({ ...address, sendProxy: this.#start.probe.sendProxy }))
+      refusals = (await isRefusing({ ...address, sendProxy: this.#start.probe.sendProxy }, signal))
         ? refusals + 1
         : 0
     }

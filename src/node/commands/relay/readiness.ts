@@ -109,10 +109,13 @@ async function problemOf(
     : `listens, but does not answer a request; write \`probes: false\` beside \`command\` if an open port is enough`
 }
 
-/** A busy program, whose connections only wait, does not refuse them. */
-export function isRefusing(address: Door): Promise<boolean> {
+/** A busy program does not refuse connections. This one waits until it is closed, so that no second one joins the queue. */
+export function isRefusing(address: Door, signal: AbortSignal): Promise<boolean> {
   return open(address).then(
-    (socket) => socket.destroy() && false,
+    async (socket) => {
+      await once(socket.end().resume(), 'close', { signal }).catch(() => socket.destroy())
+      return false
+    },
     (error: NodeJS.ErrnoException) => error.code === 'ECONNREFUSED',
   )
 }
