@@ -2,6 +2,7 @@ import { readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import t from 'tap'
 import { realWorld } from '../../src/base/world.ts'
+import { Arrivals, probeOf } from '../../src/front/acme/arrivals.ts'
 import { orderCertificate } from '../../src/front/acme/authority.ts'
 import {
   afterFailure,
@@ -193,3 +194,17 @@ t.test(
     t.equal(seal.decrypt(NAME, sealed), TEXT)
   },
 )
+
+t.test('a domain arrives once, and only after it has led elsewhere', async (t) => {
+  const failed = afterFailure({}, { directory, atMs: 5, why: 'refused' })
+  const probes = [probeOf('shop.example', failed)!]
+  t.equal(probeOf('shop.example', {}), undefined, 'nothing is asked before a failure')
+  const answers = [true, false, false, true, false, true]
+  const arrivals = new Arrivals(async () => answers.shift()!)
+  const arrived = []
+  for (let nowMs = 0; nowMs < 2 * MINUTE_MS; nowMs += 5_000) {
+    if (await arrivals.next(probes, nowMs)) arrived.push(nowMs)
+  }
+  t.same(arrived, [45_000])
+  t.same(answers, [false, true], 'records that come and go cause no further order')
+})

@@ -1,5 +1,6 @@
 import { generateKeyPairSync } from 'node:crypto'
 import { setTimeout } from 'node:timers/promises'
+import { parseAddress } from '../../base/address.ts'
 import { type Certificate, dateOf } from '../../base/certificate.ts'
 import type { Logger } from '../../base/log.ts'
 import { sleep, type TimerHandle, type World } from '../../base/world.ts'
@@ -7,6 +8,7 @@ import { tlsOf } from '../../config/routes.ts'
 import type { Config, Listener } from '../../config/schema.ts'
 import type { Membership } from '../../gossip/types.ts'
 import { digestOf } from '../../wire/front-notes.ts'
+import { Arrivals, type Probe, probeOf } from './arrivals.ts'
 import { orderCertificate } from './authority.ts'
 import type { Challenge } from './challenge.ts'
 import {
@@ -85,6 +87,9 @@ export class Acme {
   readonly #notes: FrontNotes
   readonly #seal: NoteSeal
   readonly #inheritedTexts: AcmeTexts
+  readonly #arrivals = new Arrivals()
+  /** Only then can a front answer a probe. */
+  #hasPort80 = false
   #domains: ReadonlyMap<string, Domain> = new Map()
   /** By authority: the `NoteSeal.keyId` for which the note of its account needs no more work. */
   readonly #sealedAccounts = new Map<string, string>()
@@ -135,6 +140,9 @@ export class Acme {
       }
     }
     this.#domains = domains
+    this.#hasPort80 = listeners.some(
+      (each) => 'http' in each && parseAddress(each.http)?.port === 80,
+    )
     this.#publish()
   }
 
@@ -207,6 +215,7 @@ export class Acme {
     if (isRead) {
       await this.#updateRenewal()
       this.#orderNext()
+      void this.#retryArrived()
     }
     this.#timer = this.#deps.world.clock.after(READ_MS, () => void this.#run())
   }
@@ -255,10 +264,29 @@ export class Acme {
   #publish(): void {
     const domains = [...this.#domains.values()]
     const challenges = domains.flatMap(({ note }) => note.order?.challenge ?? [])
-    this.#answering = this.#deps.onChallenges(challenges)
+    this.#answering = this.#deps.onChallenges([...challenges, ...this.#probes()])
     this.#deps.onIssued(
       new Map(domains.flatMap(({ name, issued }) => (issued ? [[name, issued]] : []))),
     )
+  }
+
+  #probes(): Probe[] {
+    if (!this.#hasPort80) return []
+    return [...this.#domains.values()].flatMap(({ name, note }) => probeOf(name, note) ?? [])
+  }
+
+  /** The pauses between attempts begin anew for a domain that has come to lead here. */
+  async #retryArrived(): Promise<void> {
+    const { log, world } = this.#deps
+    const name = await this.#arrivals.next(this.#probes(), world.clock.nowMs())
+    const domain = this.#domains.get(name ?? '')
+    if (domain?.note.failed === undefined || domain === this.#ordering) return
+    log.info({ domain: name }, 'the domain now leads to this cluster')
+    const failed = { ...domain.note.failed, times: 0 }
+    const note = { ...domain.note, challenge: 'http-01', failed } as const
+    await this.#write(domain, note).catch(() => {
+      domain.note = note
+    })
   }
 
   /** Asks the authority when to renew one certificate. */
