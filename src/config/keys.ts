@@ -6,6 +6,7 @@ import { KEY_CHARACTERS_MIN, KEYS_MAX } from '../base/keys.ts'
 import { readText } from '../base/text.ts'
 import type { ConfigDocument } from './document.ts'
 import type { Config } from './schema.ts'
+import { serviceUserOf } from './service.ts'
 
 const HOW = 'make one with `openssl rand -base64 32`'
 /** Permission bits that a key file must not have. */
@@ -46,7 +47,8 @@ export async function resolveKeys(
     const keyFile = resolve(dirname(document.file), file)
     // The member creates the file when it has received the keys.
     const isNotCreatedYet = certificate !== undefined && !existsSync(keyFile)
-    const read = isNotCreatedYet ? [] : await readKeyFile(keyFile)
+    const isOfService = serviceUserOf(document.file) !== undefined
+    const read = isNotCreatedYet ? [] : await readKeyFile(keyFile, isOfService)
     if (typeof read !== 'string') return { keys: read, keyFile }
     document.add(['keyFile'], read)
     return { keys: [], keyFile }
@@ -79,10 +81,11 @@ function isKey(line: string): boolean {
   return !/^\s*(#|$)/.test(line)
 }
 
-async function readKeyFile(file: string): Promise<string[] | string> {
+/** `isOfService`: the group of the package's service has the logins that may operate the cluster. */
+async function readKeyFile(file: string, isOfService: boolean): Promise<string[] | string> {
   try {
     const { mode, uid } = await stat(file)
-    const others = uid === 0 ? FORBIDDEN_MODE_OF_ROOT : FORBIDDEN_MODE
+    const others = uid === 0 || isOfService ? FORBIDDEN_MODE_OF_ROOT : FORBIDDEN_MODE
     if (process.platform !== 'win32' && (mode & others) !== 0) {
       const how =
         uid === 0 ? 'chmod 640 on it, or set defaultMode 0440 of a secret' : 'chmod 600 on it'
