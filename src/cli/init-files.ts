@@ -95,19 +95,4 @@ listeners:
   'config/cluster.yaml': GENERATED_MAP,
 }
 
-/** For a program that runs unchanged. The store stays out of `data/`, which the program may use itself. */
-export function commandFiles(command: string): Readonly<Record<string, string>> {
-  const isPlain = /^[a-z.]\S*( [\w$./=-]+)+$/i.test(command) && !/[:#]/.test(command)
-  return {
-    'config/aries.yaml': `store: sqlite:../.aries/aries.db
-listeners:
-  - { http: 127.0.0.1:8080 }
-routes:
-  - path: /*
-    command: ${isPlain ? command : JSON.stringify(command)}
-`,
-    'config/cluster.yaml': PROJECT_FILES['config/cluster.yaml']!,
-  }
-}
-
 export const IGNORED_DATA: Readonly<Record<string, string>> = { '.aries/.gitignore': '*\n' }

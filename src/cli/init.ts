@@ -11,21 +11,16 @@ import { loadPlatform } from '../config/project-platform.ts'
 import { formatFile } from '../config/text/problems.ts'
 import {
   CLUSTER_FILES,
-  commandFiles,
   IGNORED_DATA,
   type Manifest,
   manifestOf,
   PROJECT_FILES,
   SHARED_FILES,
 } from './init-files.ts'
+import { programConfig } from './init-program.ts'
 import { releasesCode } from './members/releases.ts'
 import { takeFromNpx } from './npx-modules.ts'
 import { print } from './terminal/output.ts'
-
-const START_HINT = `
-package.json has a start script. To run it unchanged, add this last route to config/aries.yaml:
-  - { path: /*, command: npm start }
-\`aries init --command 'npm start'\` writes such a configuration, without the examples.`
 
 /** Creates the files in `name`, and the folder if necessary. Never changes an existing file. */
 export async function init(name: string, { command }: { command?: string }): Promise<void> {
@@ -34,7 +29,11 @@ export async function init(name: string, { command }: { command?: string }): Pro
   const project = projectName(folder)
   const hasProjectFile = projectFileIn(folder) !== undefined
   const ownFiles = hasCommonJs(folder) ? asEsModules(PROJECT_FILES) : PROJECT_FILES
-  const configOnly = command === undefined ? hasProjectFile && CLUSTER_FILES : commandFiles(command)
+  const isBundled = hasProjectFile && command === undefined
+  const program = isBundled ? undefined : programConfig(folder, manifestIn(folder), command)
+  const configOnly = program
+    ? { 'config/aries.yaml': program.text, 'config/cluster.yaml': ownFiles['config/cluster.yaml']! }
+    : isBundled && CLUSTER_FILES
   const needed = configOnly || ownFiles
   const own = Object.keys(needed).filter((file) => existsSync(join(folder, file)))
   if (own.length > 0) {
@@ -71,10 +70,12 @@ export async function init(name: string, { command }: { command?: string }): Pro
   }
   print(`created in ${folder}:\n${created.map((file) => `  ${file}`).join('\n')}`)
   if (kept.length > 0) print(`unchanged, because they existed: ${kept.join(', ')}`)
-  if (!configOnly && hasOwnStart(folder)) print(START_HINT)
-  const next = configOnly
-    ? await commandsForProject(folder, command === undefined)
-    : nextCommands(folder)
+  if (program?.report.length) print(`\n${program.report.join('\n')}`)
+  const next = program
+    ? commandsForProgram(folder)
+    : isBundled
+      ? await commandsForProject(folder)
+      : nextCommands(folder)
   print(`\nnext:\n${next.join('\n')}`)
 }
 
@@ -85,15 +86,21 @@ function checkCommand(command: string, folder: string): void {
     throw new AriesError('ARIES_E_USAGE', `this command starts Aries itself; ${todo}`)
 }
 
-function hasOwnStart(folder: string): boolean {
-  const { scripts } = Object(readJson(join(folder, 'package.json'))) as Partial<Manifest>
-  return typeof scripts?.['start'] === 'string' && !startsAries('npm start', folder)
+function manifestIn(folder: string): Partial<Manifest> | undefined {
+  const file = join(folder, 'package.json')
+  if (!existsSync(file)) return undefined
+  try {
+    return Object(JSON.parse(decodeText(readFileSync(file))))
+  } catch (error) {
+    const why = `${formatFile(file)} cannot be read: ${(error as Error).message}`
+    throw new AriesError('ARIES_E_CONFIG', `nothing was created, because ${why}`)
+  }
 }
 
 /** Packages without a `type` are CommonJS, too. */
 function hasCommonJs(folder: string): boolean {
-  const file = join(folder, 'package.json')
-  return existsSync(file) && (readJson(file) as Partial<Manifest>).type !== 'module'
+  const manifest = manifestIn(folder)
+  return manifest !== undefined && manifest.type !== 'module'
 }
 
 /** `.mts` needs no `"type": "module"`, which would break the existing modules of the project. */
@@ -136,19 +143,32 @@ function readJson(file: string): unknown {
   }
 }
 
-/** The Debian package and the archive bring Node, but no npm. */
 function hasNpm(): boolean {
   const folders = (process.env['PATH'] ?? '').split(delimiter)
   return folders.some((each) => existsSync(join(each, 'npm')))
 }
 
-async function commandsForProject(folder: string, isBundled: boolean): Promise<string[]> {
+function commandsForProgram(folder: string): string[] {
+  const has = dependenciesIn(folder)
+  const byNpx = 'aries' in has || process.env['npm_command'] === 'exec'
+  const aries = byNpx ? 'npx aries' : 'aries'
+  const more = byNpx && !('aries' in has) ? ` ${quoted(`aries@${ariesSource()}`)}` : ''
+  const lacksPackages = Object.keys(has).length > 0 && !existsSync(join(folder, 'node_modules'))
+  return [
+    ...changeFolder(folder),
+    ...(more || lacksPackages ? [`  npm install${more}`] : []),
+    `  ${aries} dev      # tries it here: curl http://127.0.0.1:8080/`,
+    `  ${aries} setup root@SERVER --domain DOMAIN`,
+    `  ${aries} push`,
+  ]
+}
+
+async function commandsForProject(folder: string): Promise<string[]> {
   const withoutNpm = [
     ...changeFolder(folder),
     '  aries check',
     '  aries dev      # then: curl http://127.0.0.1:8080/',
   ]
-  if (!isBundled && !(hasNpm() && existsSync(join(folder, 'package.json')))) return withoutNpm
   if (!hasNpm()) {
     return [
       ...withoutNpm,
@@ -158,7 +178,7 @@ async function commandsForProject(folder: string, isBundled: boolean): Promise<s
   const has = dependenciesIn(folder)
   const missing = [
     ...('aries' in has ? [] : [quoted(`aries@${ariesSource()}`)]),
-    ...(isBundled ? (await loadPlatform()).missingPackages(has) : []),
+    ...(await loadPlatform()).missingPackages(has),
   ]
   return [
     ...changeFolder(folder),
@@ -169,8 +189,8 @@ async function commandsForProject(folder: string, isBundled: boolean): Promise<s
 }
 
 function dependenciesIn(folder: string): Readonly<Record<string, string>> {
-  const manifest = readJson(join(folder, 'package.json')) as Partial<Manifest>
-  return { ...manifest.dependencies, ...manifest.devDependencies }
+  const manifest = manifestIn(folder)
+  return { ...manifest?.dependencies, ...manifest?.devDependencies }
 }
 
 function changeFolder(folder: string): string[] {

@@ -7,7 +7,7 @@ import { AriesError } from '../../base/errors.ts'
 import { signalGroup } from '../../base/signals.ts'
 import { adminsOf } from '../../config/admin.ts'
 import { ConfigDocument } from '../../config/document.ts'
-import { findConfig } from '../../config/find.ts'
+import { findConfig, projectFolderOf } from '../../config/find.ts'
 import {
   type BuildCommand,
   namedProjectFile,
@@ -36,13 +36,11 @@ export async function buildProject(
 export async function buildHere(admin: string): Promise<void> {
   const configFile = findConfig(process.cwd())
   const build = configFile && (await buildCommandOf(configFile))
-  if (!build || !(await adminsOf({ configFile })).includes(admin)) return
-  const why = await runBuildCommand(build)
-  if (why !== undefined) throw new AriesError('ARIES_E_CONFIG', why)
+  if (build && (await adminsOf({ configFile })).includes(admin)) await mustBuild(build)
 }
 
 /** Reads only the setting that names the project. The others may need variables that are only set for the members. */
-export async function buildCommandOf(configFile: string): Promise<BuildCommand | undefined> {
+async function buildCommandOf(configFile: string): Promise<BuildCommand | undefined> {
   const problems = new Problems(configFile)
   const document = await ConfigDocument.read(configFile, undefined, problems, [PROJECT_SETTING])
   const named = document?.setting(PROJECT_SETTING)
@@ -50,9 +48,26 @@ export async function buildCommandOf(configFile: string): Promise<BuildCommand |
   return file ? (await loadPlatform()).buildCommand(file, process.env) : undefined
 }
 
+/** Runs `push.build`, and then the build command of a project file. Throws if one fails. */
+export async function buildForPush(configFile: string): Promise<void> {
+  const document = await ConfigDocument.read(configFile, undefined, new Problems(configFile), [
+    'push',
+  ])
+  const command: unknown = Object(document?.setting('push')).build
+  const folder = projectFolderOf(configFile)
+  if (typeof command === 'string') await mustBuild({ command, folder })
+  const build = await buildCommandOf(configFile)
+  if (build) await mustBuild(build)
+}
+
+async function mustBuild(build: Omit<BuildCommand, 'watched'>): Promise<void> {
+  const why = await runBuildCommand(build)
+  if (why !== undefined) throw new AriesError('ARIES_E_CONFIG', why)
+}
+
 /** Runs the command in a shell. Returns why it failed. */
 export async function runBuildCommand(
-  { command, folder }: BuildCommand,
+  { command, folder }: Omit<BuildCommand, 'watched'>,
   signal?: AbortSignal,
 ): Promise<string | undefined> {
   remark(`building: ${command}`)

@@ -12,7 +12,7 @@ import { confirm } from '../terminal/confirm.ts'
 import { type ConfigOptions, configFileOf, type FinishOptions } from '../terminal/options.ts'
 import { EXIT, ignoreClosedOutput, print, printJson, remark } from '../terminal/output.ts'
 import { onStopSignals } from '../terminal/signals.ts'
-import { buildCommandOf, runBuildCommand } from './build-project.ts'
+import { buildForPush } from './build-project.ts'
 
 interface Options extends FinishOptions, ConfigOptions {
   readonly yes?: boolean
@@ -39,9 +39,7 @@ export async function push(options: Options): Promise<number> {
   // Outside a project, commands take the configuration of the service, which must not be pushed by mistake.
   if (serviceUserOf(configFile) !== undefined && process.cwd() !== dirname(configFile))
     throw new AriesError('ARIES_E_USAGE', 'run `aries push` in the folder of the project')
-  const build = await buildCommandOf(configFile)
-  const why = build && (await runBuildCommand(build))
-  if (why !== undefined) throw new AriesError('ARIES_E_CONFIG', why)
+  await buildForPush(configFile)
   const code = await commands()
   const { trial: trialMs, skipBefore, rerunBefore } = options
   const beforeMode = skipBefore ? 'skip' : rerunBefore ? 'rerun' : 'run'

@@ -41,6 +41,11 @@ const markedFolder = z.strictObject({
 
 export const pushSchema = z
   .strictObject({
+    build: text
+      .optional()
+      .describe(
+        'A line for the shell that builds the project, such as `npm run build`. `aries push` runs it first, on its own computer, and stops if it fails. Absent: none.',
+      ),
     before: commandLine
       .optional()
       .describe(

@@ -1,5 +1,5 @@
 /** A file that Git ignores may be a secret or a build. Only the project can say which, so a push stops until it has. */
-import { existsSync, realpathSync } from 'node:fs'
+import { existsSync, globSync, realpathSync } from 'node:fs'
 import { posix, relative } from 'node:path'
 import { isFile } from '../shared/manifest.ts'
 import { ANY_FILE, foldersOf, ignoredAmong } from './git.ts'
@@ -14,7 +14,7 @@ const MODULE = /\.[cm]?[jt]sx?$/
 const VENV_MARK = 'pyvenv.cfg'
 
 const BUILDS =
-  'dist build out target vendor public/build public/assets .next .nuxt .output .svelte-kit .open-next'.split(
+  'dist build out lib target vendor public/build public/assets .next .nuxt .output .svelte-kit .open-next'.split(
     ' ',
   )
 /** What tools write beside a build, and no server needs. */
@@ -71,7 +71,12 @@ function patternOf(path: string): string {
 export function firstIgnoreFile(folder: string): Record<string, string> {
   const exampleOf = (line: string): string =>
     line.replace(/^\//, '').replace('*', 'tsconfig').replace(/\/$/, `/${ANY_FILE}`)
-  const lines = [...BUILDS.map((path) => `/${path}/`), ...BY_PRODUCTS]
+  // A client or a workspace has a build of its own.
+  const all = globSync('{*,*/*}/package.json', { cwd: folder, exclude: ['**/node_modules/**'] })
+  const inner = [...new Set(all).difference(ignoredAmong(folder, all))]
+    .toSorted()
+    .flatMap((file) => ['dist', 'build'].map((name) => `${posix.dirname(file)}/${name}`))
+  const lines = [...[...BUILDS, ...inner].map((path) => `/${path}/`), ...BY_PRODUCTS]
   const ignored = ignoredAmong(folder, lines.map(exampleOf))
   const found = lines
     .filter((line) => ignored.has(exampleOf(line)))

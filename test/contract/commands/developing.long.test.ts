@@ -23,7 +23,7 @@ await t.test('`aries dev` runs one copy of what `aries init` names, also on macO
       .listen(process.env.PORT, () => console.log('the shop is open'))`,
   })
   const { stdout } = await aries(['init', '--command', 'sh start.sh'], { cwd })
-  t.match(stdout, 'next:\n  aries check\n  aries dev ')
+  t.match(stdout, 'next:\n  aries dev ')
   t.same(readdirSync(cwd).sort(), ['.aries', 'config', 'server.cjs', 'start.sh'])
   const ports = ['8080', '7100', '7300', '7101', '7201', '7301', '7102', '7202', '7302']
   const free = await freePorts(ports.length)
@@ -111,12 +111,12 @@ ${routes}
   t.same(lines(/\S.* changed, deploying/g), Array(2).fill('lib/text.py changed, deploying'))
 })
 
-await t.test('`aries init` suggests a start script, unless that starts Aries', async (t) => {
+await t.test('`aries init` takes a start script, unless that starts Aries', async (t) => {
   const root = t.testdir({
     own: { 'package.json': manifest('node server.js') },
     circle: { 'package.json': manifest('aries dev') },
   })
-  const hint = "aries init --command 'npm start'"
+  const hint = 'the script start is the route /*: npm start'
   t.match((await aries(['init', 'own'], { cwd: root })).stdout, hint)
   const cwd = join(root, 'circle')
   for (const command of ['npm start', ' ']) {
