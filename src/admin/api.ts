@@ -59,6 +59,8 @@ export interface ClusterInfo {
   readonly trialMs?: number
   /** The pushed release that the answering member serves. Absent: it serves none. */
   readonly release?: string
+  /** The cluster is that of `aries dev`. */
+  readonly isDev?: boolean
   /** Problems that an operator should know about: a refused configuration, a lost store. */
   readonly notes: readonly string[]
 }

@@ -166,6 +166,7 @@ export class ClusterView {
       ...(config.deploy.trialMs > 0 &&
         process.env[DEV] !== '1' && { trialMs: config.deploy.trialMs }),
       ...(config.release !== undefined && { release: config.release }),
+      ...(process.env[DEV] === '1' && { isDev: true }),
       notes: [...this.#init.status().notes, ...this.#init.warnings()],
     }
   }

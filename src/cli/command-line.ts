@@ -36,6 +36,11 @@ async function commandLine(args: readonly string[]): Promise<number> {
       )
       if (service !== undefined) command.setOptionValue('config', service)
     }
+    if (mustKnowCluster(command, args)) {
+      const { devAdminFor } = await import('./admin/which-cluster.ts')
+      const dev = await devAdminFor(command.opts())
+      if (dev !== undefined) command.setOptionValueWithSource('admin', dev, 'cli')
+    }
     if (command.getOptionValueSource('admin') !== 'default') return
     const admin = await adminOfProject(command.opts<ConfigOptions>())
     if (admin !== undefined) command.setOptionValue('admin', admin)
@@ -51,6 +56,19 @@ async function commandLine(args: readonly string[]): Promise<number> {
     if (thrown.code === 'commander.help') return EXIT.usage
     return fail(new AriesError('ARIES_E_USAGE', usageMessage(thrown, args)), json)
   }
+}
+
+/** Whether the command has `--dev` and `--remote`, and does what they guard against. */
+function mustKnowCluster(command: Command, args: readonly string[]): boolean {
+  const { dev, remote } = command.opts()
+  const isGuarded = command.options.some(({ long }) => long === '--remote')
+  // Commander drops the `--` by which `aries run` tells a command from a module.
+  if (command.name() === 'run')
+    command.setOptionValue('isCommand', args.at(-1 - command.args.length) === '--')
+  const { isCommand, run } = command.opts()
+  const isHarmless = isCommand === false || (command.name() === 'schedules' && !run)
+  if (!isGuarded || (command.getOptionValueSource('admin') === 'cli' && !dev)) return false
+  return dev || remote || !isHarmless
 }
 
 /** `dev` and `proxy` start a cluster of their own. */

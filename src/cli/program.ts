@@ -526,7 +526,7 @@ aries (the production core). Format of scenario files: docs/results/scenarios.md
 }
 
 function addJobs(program: AriesCommand): void {
-  reading(program, 'run', 'run a module as a job on the node where it costs least')
+  askingWhich(reading(program, 'run', 'run a module as a job on the node where it costs least'))
     .argument(
       '<module>',
       'a file below one of `jobs.folders`, or with ./ or / a file on this machine',
@@ -637,6 +637,15 @@ function reading(program: AriesCommand, name: string, description: string): Arie
         .argParser(address),
     )
     .addOption(JSON_OPTION)
+}
+
+/** For a command that must not reach production by mistake: see `which-cluster.ts`. */
+function askingWhich(added: AriesCommand): AriesCommand {
+  return added
+    .addOption(
+      new Option('--dev', 'use the running `aries dev` of this project').conflicts('remote'),
+    )
+    .option('--remote', 'use the machines of this project, although its `aries dev` runs')
 }
 
 function workerArgument(): Argument {

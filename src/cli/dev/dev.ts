@@ -13,6 +13,7 @@ import type { ClusterMap, Config, NodeEntry } from '../../config/schema.ts'
 import { sqliteFile } from '../../config/store.ts'
 import { formatFile } from '../../config/text/problems.ts'
 import { ConfigWatch } from '../../config/watch.ts'
+import { markDev } from '../admin/which-cluster.ts'
 import { LINGER_MS } from '../members/member.ts'
 import { restartProcess } from '../members/self-restart.ts'
 import { type ConfigOptions, configFileOf } from '../terminal/options.ts'
@@ -144,6 +145,7 @@ export async function dev(options: DevOptions): Promise<number> {
       ...map,
     })
     const { host, admin } = config.map.fronts[0] ?? config.map.nodes[0]!
+    markDev(config.file, formatAddress(host, admin))
     deploys = new AutoDeploy(
       remark,
       { admin: formatAddress(host, admin), config: config.file },
