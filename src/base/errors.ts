@@ -492,6 +492,12 @@ const rows = {
     means: 'No front or node responds at the admin address.',
     todo: 'Start the cluster with `aries dev`, or a load balancer with `aries front`. If it runs elsewhere, name its admin port with `--admin host:port`.',
   },
+  ARIES_E_SSH: {
+    status: 503,
+    means:
+      'A command could not log in to a machine by SSH, lacks rights there, or found no member.',
+    todo: 'Check that `ssh` itself reaches the machine, as root, with sudo, or in the group `aries`: docs/reference/ssh.md.',
+  },
   ARIES_E_INTERNAL: {
     status: 500,
     means: 'A bug in Aries.',

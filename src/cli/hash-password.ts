@@ -1,8 +1,7 @@
 /** `aries hash-password`: prints what `auth.basic.users` of a route needs. */
-import { createInterface } from 'node:readline/promises'
-import { Writable } from 'node:stream'
 import { AriesError } from '../base/errors.ts'
 import { hashPassword } from '../base/passwords.ts'
+import { askSecret } from '../base/secret-prompt.ts'
 import { textOf } from '../base/text.ts'
 import { print } from './terminal/output.ts'
 
@@ -14,21 +13,9 @@ export async function printPasswordHash(): Promise<void> {
 
 /** Asks twice, because the password does not appear on the terminal. */
 async function typed(): Promise<string> {
-  const silent = new Writable({ write: (_piece, _encoding, done) => done() })
-  const terminal = createInterface({ input: process.stdin, output: silent, terminal: true })
-  try {
-    const ask = async (question: string): Promise<string> => {
-      process.stderr.write(question)
-      const answer = await terminal.question('')
-      process.stderr.write('\n')
-      return answer
-    }
-    const password = await ask('Password: ')
-    if ((await ask('Again: ')) === password) return password
-    throw new AriesError('ARIES_E_USAGE', 'the two passwords differ')
-  } finally {
-    terminal.close()
-  }
+  const password = await askSecret('Password: ')
+  if ((await askSecret('Again: ')) === password) return password
+  throw new AriesError('ARIES_E_USAGE', 'the two passwords differ')
 }
 
 async function firstLine(): Promise<string> {

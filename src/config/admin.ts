@@ -5,6 +5,7 @@ import { isAbsent, standaloneMap } from './standalone.ts'
 import { type Environment, interpolate } from './text/interpolate.ts'
 import { adminHostOf } from './text/places.ts'
 import { type KeyPath, Problems } from './text/problems.ts'
+import { isSshDestination, SSH_DESTINATION_WORDS } from './text/ssh-destination.ts'
 
 export interface AdminSource {
   readonly configFile: string
@@ -62,6 +63,24 @@ export async function adminsOf({
     map.add(first[0], 'needs a host and an admin port, so that this command can reach the cluster')
   if (problems.count > 0) throw problems.toError()
   return [address!, ...others.flatMap((member) => addressOf(member) ?? [])]
+}
+
+/** The machines through which commands reach the cluster. Like `adminsOf`, it reads no other setting. */
+export async function sshDestinationsOf(configFile: string): Promise<string[]> {
+  const problems = new Problems(configFile)
+  const document = await ConfigDocument.read(configFile, undefined, problems, ['ssh'])
+  if (document === undefined) throw problems.toError()
+  const written = document.setting('ssh')
+  if (written === undefined) return []
+  const entries = Array.isArray(written) ? document.list('ssh') : [[['ssh'], written] as const]
+  const destinations = entries.map(([path, value]) => {
+    const text = textOf(document, path, value, process.env) ?? ''
+    if (problems.count === 0 && !isSshDestination(text)) document.add(path, SSH_DESTINATION_WORDS)
+    return text
+  })
+  if (destinations.length === 0) document.add(['ssh'], SSH_DESTINATION_WORDS)
+  if (problems.count > 0) throw problems.toError()
+  return destinations
 }
 
 /** Replaces environment variables. Returns undefined for a value that is not a text or number. */

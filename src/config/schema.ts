@@ -31,6 +31,7 @@ import {
 import { type CodeStart, type PushedFiles, pushSchema } from './schema/push.ts'
 import { routeSchema } from './schema/routes.ts'
 import { schedulesSchema } from './schema/schedules.ts'
+import { sshSchema } from './schema/ssh.ts'
 import { type BackendSettings, backendsSchema } from './schema/upstreams.ts'
 import { ms, port } from './schema/values.ts'
 
@@ -42,6 +43,7 @@ export const configSchema = z
       .describe(
         'Path of the cluster file. A single front without tasks or workers needs no cluster file, and is then called `f1`.',
       ),
+    ssh: sshSchema,
     key: z
       .union([z.string(), z.array(z.string()).min(1).max(KEYS_MAX)])
       .default('')
