@@ -35,7 +35,7 @@ while (my $client = $server->accept) {
   while (<$client>) { last if /^\\r?$/ }
   sleep 11 if $line =~ /report/;
   print $client "HTTP/1.0 200 OK\\r\\n\\r\\n";
-  if ($line =~ /download/) { for (1 .. 30) { print $client "."; sleep 1 } }
+  if ($line =~ /download /) { for (1 .. 30) { print $client "."; sleep 1 } }
 }`
 
 const PROGRAMS = {
