@@ -1,6 +1,7 @@
 // Builds `dist/`: one file for each kind of process and thread, and chunks that they share. `--types` adds the
 // declarations for authors, and `--if-older` builds only if a source has changed. Any Node can run it.
-import { execFileSync } from 'node:child_process'
+import { execFileSync, spawnSync } from 'node:child_process'
+import { createHash } from 'node:crypto'
 import {
   existsSync,
   mkdirSync,
@@ -234,6 +235,39 @@ async function bundle() {
   )
 }
 
+/** What the Linux packages contain besides `dist/` and the manual. */
+const PACKAGED = ['packaging', 'config/deploy']
+
+/** The time of the commit, so that two installations of it agree. With further changes, it is the present. */
+function timeOfSources() {
+  const git = (...args) => spawnSync('git', args, { cwd: ROOT, encoding: 'utf8' }).stdout
+  // npm fetches an archive from some hosts of git, and `git archive` writes the time into this text.
+  let time = '$Format:%cI$'
+  if (existsSync(join(ROOT, '.git')) && git('status', '--porcelain', 'src', ...PACKAGED) === '') {
+    time = git('log', '-1', '--format=%cI').trim()
+  }
+  return new Date(Date.parse(time) || Date.now()).toISOString()
+}
+
+/** For `src/packaging/`, which also runs in an installed Aries. npm leaves the lock file out of its archive. */
+function describeBuild() {
+  const lock = JSON.parse(readFileSync(join(ROOT, 'package-lock.json'), 'utf8'))
+  const hash = createHash('sha256')
+  for (const each of Object.values(lock.packages)) {
+    delete each.resolved
+    if (!each.dev) hash.update(each.integrity ?? '')
+  }
+  const files = ['dist', ...PACKAGED].flatMap((folder) =>
+    readdirSync(join(ROOT, folder), { recursive: true }).map((path) => join(ROOT, folder, path)),
+  )
+  for (const file of [join(ROOT, 'src/cli/bin.js'), ...files].sort()) {
+    if (statSync(file).isFile()) hash.update(readFileSync(file))
+  }
+  writeFileSync(join(OUT, 'lock.json'), JSON.stringify(lock))
+  const build = { hash: hash.digest('hex').slice(0, 12), time: timeOfSources() }
+  writeFileSync(join(OUT, 'build.json'), JSON.stringify(build))
+}
+
 function declarations() {
   const compiler = require.resolve('typescript/package.json').replace('package.json', 'bin/tsc')
   execFileSync(process.execPath, [compiler, '-p', 'tsconfig.build.json'], {
@@ -247,14 +281,14 @@ function isCurrent() {
   const changedMs = (...path) =>
     statSync(join(ROOT, ...path), { throwIfNoEntry: false })?.mtimeMs ?? 0
   const builtMs = Math.min(
-    ...['src/cli/main.js', 'LICENSES', 'src/worker/client.js'].map((file) =>
+    ...['src/cli/main.js', 'LICENSES', 'src/worker/client.js', 'build.json'].map((file) =>
       changedMs('dist', file),
     ),
   )
   // The bundle also has the code of packages.
   const tools = ['.ci/build.js', 'package.json', 'node_modules/.package-lock.json']
   if (tools.some((file) => changedMs(file) >= builtMs)) return false
-  return ['src', 'workers'].every((folder) =>
+  return ['src', 'workers', ...PACKAGED].every((folder) =>
     ['.', ...readdirSync(join(ROOT, folder), { recursive: true })].every(
       (path) => changedMs(folder, path) < builtMs,
     ),
@@ -264,4 +298,5 @@ function isCurrent() {
 if (process.argv.includes('--if-older') && isCurrent()) process.exit()
 await bundle()
 await bundleClient()
+describeBuild()
 if (process.argv.includes('--types')) declarations()

@@ -4,14 +4,19 @@ import { copyFileSync, mkdirSync, mkdtempSync, renameSync, rmSync } from 'node:f
 import { tmpdir } from 'node:os'
 import { basename, join, resolve } from 'node:path'
 import { Command, Option } from 'commander'
-import { buildDeb } from './deb.ts'
-import { ARCHITECTURES, type Architecture, assemblePayload, packAries } from './payload.ts'
-import { ROOT } from './run.ts'
+import { ASSEMBLE, PAYLOAD, writeDebFiles } from '../src/packaging/deb.ts'
+import { ROOT, run } from '../src/packaging/run.ts'
+import {
+  ARCHITECTURES,
+  type Architecture,
+  fetchPinned,
+  runtimeOf,
+} from '../src/packaging/runtime.ts'
 import { buildTarball } from './tarball.ts'
 
 const program = new Command('npm run package --')
   .description(
-    'Build a .deb and a .tar.gz for Linux, each with the pinned Node and all licences. Needs dpkg-deb, GNU tar and the npm registry.',
+    'Build a .deb and a .tar.gz for Linux, each with the pinned Node, npm and all licences. Needs dpkg-deb, GNU tar and the npm registry.',
   )
   .addOption(new Option('--arch <name>', 'build only this architecture').choices(ARCHITECTURES))
   .option('--out <folder>', 'folder for the packages (default: release/)')
@@ -51,15 +56,18 @@ function deliver(file: string): void {
 
 try {
   mkdirSync(out, { recursive: true })
-  const work = removeAtExit(mkdtempSync(join(tmpdir(), 'aries-package-')))
   console.error('building Aries')
-  const packed = await packAries(work)
+  await run(process.execPath, ['.ci/build.js', '--types'])
   for (const arch of options.arch ? [options.arch] : ARCHITECTURES) {
     console.error(`${arch}: fetching Node and the dependencies`)
-    const payload = await assemblePayload(packed, arch, join(work, arch))
+    const work = removeAtExit(mkdtempSync(join(tmpdir(), 'aries-package-')))
+    const runtime = await Promise.all(runtimeOf(arch).map((pinned) => fetchPinned(pinned, work)))
+    const root = await writeDebFiles(arch, work)
     console.error(`${arch}: compressing`)
-    deliver(await buildDeb(payload, work))
-    deliver(await buildTarball(payload, work))
+    // Ubuntu's default is zstd, which older versions of dpkg cannot read.
+    await run('sh', [join(root, ASSEMBLE), root, ...runtime, 'gzip'])
+    deliver(`${root}.deb`)
+    deliver(await buildTarball(join(root, PAYLOAD), arch, work))
   }
 } catch (error) {
   program.error(`error: ${(error as Error).message.trim()}`)

@@ -16,6 +16,8 @@ const execute = promisify(execFile)
 const REAL = [
   '.ci/build.js',
   '.ci/prepare.js',
+  'config/deploy',
+  'packaging',
   'src/cli/bin.js',
   'tsconfig.json',
   'tsconfig.build.json',
@@ -25,6 +27,7 @@ const SHORT = {
   'src/worker/index.ts': "export const part: string = 'aries'\n",
   'src/worker/client.ts': "export const part: string = 'client'\n",
   'src/host/testing/index.ts': "export const part: string = 'testing'\n",
+  'package-lock.json': '{ "lockfileVersion": 3, "packages": { "": {} } }',
   '.gitignore': 'dist/\n',
 }
 const IMPORTS = `import { part } from 'aries'
@@ -39,7 +42,7 @@ t.setTimeout(240_000)
 t.test('a project has it from the folder, as a package, from git', async (t) => {
   const folder = t.testdir()
   const source = join(folder, 'source')
-  for (const file of REAL) cpSync(join(ROOT, file), join(source, file))
+  for (const file of REAL) cpSync(join(ROOT, file), join(source, file), { recursive: true })
   const {
     dependencies: _,
     devDependencies: __,

@@ -3,7 +3,7 @@ import { mkdtempSync, realpathSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import t from 'tap'
-import { units } from '../../packaging/units.ts'
+import { units } from '../../src/packaging/units.ts'
 import { startAries } from '../helpers/aries.ts'
 import { writeFiles } from '../helpers/write-files.ts'
 

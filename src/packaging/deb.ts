@@ -1,8 +1,13 @@
-/** The .deb: the payload in /usr/lib/aries, and what makes it a service. */
-import { cpSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
+/**
+ * The files of the .deb: the payload in /usr/lib/aries, and what makes it a service. macOS can write them, too.
+ * On Linux, `packaging/assemble.sh` adds Node and npm, and makes the package.
+ */
+import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import { ARIES, type Payload } from './payload.ts'
+import { ownBuild } from './build.ts'
+import { ARIES, read, writePayload } from './payload.ts'
 import { ROOT, run } from './run.ts'
+import type { Architecture } from './runtime.ts'
 import { units } from './units.ts'
 
 const DEBIAN_ARCHITECTURES = { x64: 'amd64', arm64: 'arm64' }
@@ -19,23 +24,26 @@ const CONFFILES = {
   '/etc/needrestart/conf.d/aries.conf': 'packaging/debian/needrestart.conf',
 }
 
-const read = (...path: string[]): string => readFileSync(join(...path), 'utf8')
+/** Below the folder of the package's files. */
+export const PAYLOAD = 'usr/lib/aries'
+export const ASSEMBLE = `${PAYLOAD}/${ARIES}/packaging/assemble.sh`
 
-/** Resolves with the path of the package in `work`. */
-export async function buildDeb(payload: Payload, work: string): Promise<string> {
-  const arch = DEBIAN_ARCHITECTURES[payload.arch]
+/** Resolves with a new folder in `work`, which has the name of the package. */
+export async function writeDebFiles(platform: Architecture, work: string): Promise<string> {
+  const build = await ownBuild()
+  const arch = DEBIAN_ARCHITECTURES[platform]
   // For dpkg, only a tilde sorts a prerelease before its release.
-  const version = payload.version.replace('-', '~')
+  const version = build.version.replace('-', '~')
   const root = join(work, `aries_${version}_${arch}`)
   const write = (path: string, text: string, mode = 0o644): void => {
     mkdirSync(dirname(join(root, path)), { recursive: true })
     writeFileSync(join(root, path), text, { mode })
   }
-  const own = (name: string): string => read(import.meta.dirname, 'debian', name)
+  const own = (name: string): string => read(ROOT, 'packaging/debian', name)
   const completion = (shell: string): Promise<string> =>
     run(process.execPath, ['src/cli/bin.js', 'completion', shell])
 
-  cpSync(payload.folder, join(root, 'usr/lib/aries'), { recursive: true, verbatimSymlinks: true })
+  await writePayload(join(root, PAYLOAD), platform, work)
   write('usr/bin/aries', own('aries'), 0o755)
   for (const [name, text] of Object.entries(units())) write(`lib/systemd/system/${name}`, text)
   for (const [path, source] of Object.entries(CONFFILES)) write(path, read(ROOT, source))
@@ -46,18 +54,14 @@ export async function buildDeb(payload: Payload, work: string): Promise<string> 
     ZSH_COMPLETION,
     `#compdef aries\n${await completion('zsh')}\n_bash_complete -o default -F _aries\n`,
   )
-  write('usr/share/doc/aries/copyright', read(payload.folder, 'LICENSES'))
+  mkdirSync(join(root, 'usr/share/doc/aries'), { recursive: true })
   for (const name of ['docs', 'README.md', 'CHANGELOG.md', 'SECURITY.md']) {
     symlinkSync(`../../../lib/aries/${ARIES}/${name}`, join(root, 'usr/share/doc/aries', name))
   }
 
-  const sizeKib = Number.parseInt(await run('du', ['-sk', '--apparent-size', root]), 10)
-  const fields = `Version: ${version}\nArchitecture: ${arch}\nInstalled-Size: ${sizeKib}\n`
+  const fields = `Version: ${version}\nArchitecture: ${arch}\nAries-Build: ${build.hash} ${build.time}\n`
   write('DEBIAN/control', own('control').replace('\n', `\n${fields}`))
   write('DEBIAN/conffiles', `${Object.keys(CONFFILES).join('\n')}\n`)
   for (const name of ['postinst', 'prerm', 'postrm']) write(`DEBIAN/${name}`, own(name), 0o755)
-  await run('chmod', ['-R', 'go=rX', root])
-  // Ubuntu's default is zstd, which older versions of dpkg cannot read.
-  await run('dpkg-deb', ['--root-owner-group', '-Zgzip', '-z6', '--build', root])
-  return `${root}.deb`
+  return root
 }
