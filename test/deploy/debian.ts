@@ -13,21 +13,40 @@ import { until } from '../helpers/until.ts'
 const CONTROL = readFileSync(join(import.meta.dirname, '../../packaging/debian/control'), 'utf8')
 /** `apt-get` installs these packages with Aries, and a Debian without a network cannot fetch them. */
 const RECOMMENDED = /^Recommends: (.*)$/m.exec(CONTROL)![1]!.replaceAll(',', '')
+/** What a rented server has. */
+const BARE = 'openssh-server sudo nftables iproute2 procps ca-certificates'
+/** The name of an image begins with its suite. */
 const PACKAGES = {
-  bookworm: `${RECOMMENDED} nftables needrestart sudo curl bash-completion zsh`,
+  bookworm: `libatomic1 ${RECOMMENDED} nftables needrestart sudo curl bash-completion zsh`,
   'bookworm-postgres':
-    'postgresql-15 pg-auto-failover-cli postgresql-15-auto-failover iputils-ping',
+    'libatomic1 postgresql-15 pg-auto-failover-cli postgresql-15-auto-failover iputils-ping',
+  'bookworm-bare': BARE,
+  'trixie-bare': BARE,
+  'bookworm-laptop': 'libatomic1 openssh-client git curl ca-certificates',
 }
-const PACKAGES_OF_ALL = 'systemd-sysv dbus libatomic1 openssl'
+export type Image = keyof typeof PACKAGES
+/** Not installed, but in the package source of a bare image, which is a folder of it. */
+const AVAILABLE = `libatomic1 ${RECOMMENDED}`
+const PACKAGES_OF_ALL = 'systemd-sysv dbus openssl'
 const CGROUPS = '/sys/fs/cgroup'
 const ENV = ['PATH=/usr/sbin:/usr/bin', 'HOME=/root', 'DEBIAN_FRONTEND=noninteractive']
+/** As on a new server, apt has no lists yet. */
+const LOCAL_SOURCE = `apt-get clean; apt-get update; apt-get install --yes --download-only ${AVAILABLE}
+  mkdir /srv/packages; cd /srv/packages
+  for file in /var/cache/apt/archives/*.deb; do
+    name=$(dpkg-deb --field $file Package).deb; mv $file $name; dpkg-deb --field $name
+    printf 'Filename: ./%s\\nSize: %s\\nSHA256: %.64s\\n\\n' $name $(stat -c %s $name) "$(sha256sum $name)"
+  done > Packages
+  echo 'deb [trusted=yes] copy:/srv/packages ./' > /etc/apt/sources.list; rm -r /var/lib/apt/lists/*`
 
 interface DebianInit {
-  readonly image?: keyof typeof PACKAGES
+  readonly image?: Image
   /** A process whose network namespace the Debian uses. Without it, the Debian has only loopback. */
   readonly networkOfPid?: number
   /** Files and folders of this machine that the Debian can read, by their paths in the Debian. */
   readonly mounts?: Readonly<Record<string, string>>
+  /** Mounts the image below an empty layer, which is quicker than a copy. The caller has a mount namespace of its own. */
+  readonly isLayered?: boolean
 }
 
 export function whyNoDebian(): string | undefined {
@@ -38,14 +57,17 @@ export function whyNoDebian(): string | undefined {
 }
 
 /** Returns the root file system of the image. It is made once, and kept for later runs with the same packages. */
-export function prepareImage(image: keyof typeof PACKAGES): string {
+export function prepareImage(image: Image): string {
   const packages = `${PACKAGES_OF_ALL} ${PACKAGES[image]}`.replaceAll(' ', ',')
-  const root = join(tmpdir(), `aries-debian-${image}-${hash('sha1', packages).slice(0, 8)}`)
+  const finish = image.endsWith('-bare') ? LOCAL_SOURCE : ''
+  const id = hash('sha1', packages + finish).slice(0, 8)
+  const root = join(tmpdir(), `aries-debian-${image}-${id}`)
   if (existsSync(root)) return root
   const draft = mkdtempSync(`${root}-`)
   try {
     const options = ['--variant=minbase', `--include=${packages}`]
-    execFileSync('debootstrap', [...options, 'bookworm', join(draft, 'root')])
+    execFileSync('debootstrap', [...options, image.split('-')[0]!, join(draft, 'root')])
+    execFileSync('chroot', [join(draft, 'root'), 'env', '-i', ...ENV, 'sh', '-ec', finish])
     renameSync(join(draft, 'root'), root)
   } finally {
     rmSync(draft, { recursive: true, force: true })
@@ -58,15 +80,22 @@ export class Debian {
   /** Without systemd on this machine, nspawn stays in the cgroup in which it starts, so it gets one of its own. */
   readonly #cgroups: readonly string[]
   readonly #options: readonly string[]
+  readonly #networkOfPid: number | undefined
   #nspawn: ChildProcess | undefined
   #cables = 0
 
   /** `root` must not exist. */
-  constructor(root: string, { image = 'bookworm', networkOfPid, mounts = {} }: DebianInit = {}) {
+  constructor(root: string, init: DebianInit = {}) {
+    const { image = 'bookworm', networkOfPid, mounts = {}, isLayered } = init
     this.root = root
-    execFileSync('cp', ['-a', prepareImage(image), root])
+    this.#networkOfPid = networkOfPid
+    if (isLayered) {
+      for (const suffix of ['', '.upper', '.work']) mkdirSync(root + suffix, { mode: 0o755 })
+      const layers = `lowerdir=${prepareImage(image)},upperdir=${root}.upper,workdir=${root}.work`
+      // What it writes survives its power cut in any case, because the kernel goes on. So it need not wait for the disk.
+      execFileSync('mount', ['-t', 'overlay', '-o', `${layers},volatile`, 'overlay', root])
+    } else execFileSync('cp', ['-a', prepareImage(image), root])
     this.#options = [
-      networkOfPid ? `--network-namespace-path=/proc/${networkOfPid}/ns/net` : '--private-network',
       '--capability=CAP_NET_ADMIN',
       ...Object.entries(mounts).map(([inside, outside]) => `--bind-ro=${outside}:${inside}`),
     ]
@@ -82,7 +111,7 @@ export class Debian {
     return readFileSync(`/proc/${pid}/task/${pid}/children`, 'utf8').trim()
   }
 
-  async boot(): Promise<void> {
+  async boot(networkOfPid = this.#networkOfPid): Promise<void> {
     for (const group of this.#cgroups) mkdirSync(group)
     const enter = this.#cgroups.map((group) => `echo $$ > ${group}/cgroup.procs`)
     // nspawn keeps its locks and mounts in /run.
@@ -90,6 +119,7 @@ export class Debian {
     const nspawn = [
       ['systemd-nspawn', '--boot', '--directory', this.root, '--register=no', ...this.#options],
       ['--link-journal=no', '--resolv-conf=off', '--console=passive', '--quiet'],
+      networkOfPid ? `--network-namespace-path=/proc/${networkOfPid}/ns/net` : '--private-network',
       enter.length > 0 ? ['--keep-unit'] : [],
     ].flat()
     this.#nspawn = spawn('unshare', ['--mount', 'sh', '-ec', script.join('\n'), 'sh', ...nspawn], {

@@ -30,7 +30,7 @@ function isInstalled(): boolean {
 }
 
 /** By default, it sleeps, rejects good nonces and accepts earlier proofs at random. */
-const WITHOUT_CHANCE = {
+export const WITHOUT_CHANCE = {
   PEBBLE_VA_NOSLEEP: '1',
   PEBBLE_WFE_NONCEREJECT: '0',
   PEBBLE_AUTHZREUSE: '0',
