@@ -150,6 +150,18 @@ groups:
         annotations:
           summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.route }} fail"
           description: The access log has the error code of each request (docs/reference/errors.md).
+      # A server that hangs causes no errors as long as its clients leave before the front's time limit.
+      - alert: AriesRouteHangs
+        expr: |
+          sum by (job, route) (rate(aries_front_route_gave_up_total[1m]))
+            / (sum by (job, route) (rate(aries_front_route_requests_total[1m]))
+              + sum by (job, route) (rate(aries_front_route_aborts_total[1m]))) > 0.5
+          and sum by (job, route) (increase(aries_front_route_gave_up_total[1m])) >= 3
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the clients of {{ $labels.route }} give up waiting"
+          description: Its servers hang or are overloaded. The admin page shows which of them.
       - alert: AriesRouteSlow
         # Set the limit to what your clients accept, and exclude routes with long downloads or event streams.
         expr: |

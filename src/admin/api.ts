@@ -46,6 +46,8 @@ export interface RouteInfo {
   readonly kind: 'task' | 'worker' | 'command' | 'upstreams' | 'files' | 'redirect' | 'respond'
   /** Name of the task, class or command, addresses of the upstreams, or the folder. */
   readonly targets: readonly string[]
+  /** The name of its traffic: that in the metrics, with ` #2` for the second route of that name. Absent: the member runs 0.9.0. */
+  readonly row?: string
 }
 
 export interface ClusterInfo {

@@ -26,6 +26,7 @@ import {
 } from './operations.ts'
 import type { LogQuery } from './queries.ts'
 import { adminAddressOf } from './text.ts'
+import { rowsOfRoutes } from './traffic-info.ts'
 
 /** Nodes that do not answer within this time are left out of gathered results. */
 const GATHER_TIMEOUT_MS = 2_000
@@ -63,6 +64,15 @@ export class ClusterView {
 
   get self(): NodeStatusInfo {
     return this.#init.status()
+  }
+
+  /** Cheaper than `self.id`. */
+  get selfId(): string {
+    return this.#membership.selfId
+  }
+
+  get config(): Config {
+    return this.#init.config()
   }
 
   get routes(): Config['routes'] {
@@ -131,6 +141,7 @@ export class ClusterView {
     const scale = scaleOf(alive.flatMap((m) => m.load ?? []))
     const virtualAddresses = virtualAddressesOf(config.map).map(({ address }) => address)
     const declared = new Map(placesOf(config.map).map((place) => [place.id, place]))
+    const rows = rowsOfRoutes(config.routes)
     const nextAdminOf = (m: KnownMember): Pick<ClusterMember, 'nextAdmin'> => {
       const place = declared.get(m.id) ?? m
       const nextAdmin = adminAddressOf(m.announced ? { ...place, host: m.host } : place)
@@ -161,7 +172,7 @@ export class ClusterView {
           cost: m.load && m.role === 'node' ? machineCost(m.load, alive.length, scale) : null,
         }),
       ),
-      routes: describeRoutes(config),
+      routes: describeRoutes(config).map((route, i) => ({ ...route, row: rows[i]! })),
       ...(virtualAddresses.length > 0 && { virtualAddresses }),
       ...(config.deploy.trialMs > 0 &&
         process.env[DEV] !== '1' && { trialMs: config.deploy.trialMs }),

@@ -20,7 +20,7 @@ import type {
   WorkerTraffic,
 } from '../wire/rpc.ts'
 import type { ScheduleInfo } from '../wire/stored.ts'
-import type { ClusterInfo, ClusterMember } from './api.ts'
+import type { ClusterInfo, ClusterMember, RouteInfo } from './api.ts'
 
 const CONTROL = /[\p{Cc}\u2028\u2029]/gu
 
@@ -120,11 +120,17 @@ export function stateOf(member: ClusterMember): string {
 
 /** All notes, each prefixed with the id of the member that reports it. The asked member may have notes of its own. */
 export function notesOf(
-  cluster: Pick<ClusterInfo, 'notes'> & Partial<Pick<ClusterInfo, 'members'>>,
+  cluster: Pick<ClusterInfo, 'notes'> & Partial<Pick<ClusterInfo, 'members' | 'routes'>>,
   statuses: readonly (StoreSpeed &
     Pick<
       NodeStatusInfo,
-      'id' | 'notes' | 'limits' | 'storeOutage' | 'storeStandbyMissingSinceMs' | 'codeWarnings'
+      | 'id'
+      | 'notes'
+      | 'limits'
+      | 'storeOutage'
+      | 'storeStandbyMissingSinceMs'
+      | 'codeWarnings'
+      | 'traffic'
     >)[],
 ): string[] {
   const own = cluster.notes.filter((note) => !statuses.some(({ notes }) => notes.includes(note)))
@@ -133,6 +139,7 @@ export function notesOf(
   )
   const sick = (cluster.members ?? []).flatMap(sicknessWarnings)
   return [
+    ...routeWarnings(cluster.routes ?? [], statuses),
     ...outageWarnings(statuses),
     ...oneCopyWarnings(statuses),
     ...slowStoreWarnings(statuses),
@@ -140,6 +147,44 @@ export function notesOf(
     ...own,
     ...ofMembers,
   ]
+}
+
+const FAILING_ROUTES_MAX = 5
+
+function routeWarnings(
+  routes: readonly RouteInfo[],
+  statuses: readonly Pick<NodeStatusInfo, 'id' | 'traffic'>[],
+): string[] {
+  const all = statuses.flatMap(({ id, traffic = {} }) =>
+    Object.entries(traffic).flatMap(([row, { failing }]) =>
+      failing ? { id, row, ...failing } : [],
+    ),
+  )
+  const lines = Array.from(
+    Map.groupBy(all, ({ row }) => row),
+    ([row, fronts]) => {
+      const sum = (field: 'requests' | 'errors' | 'gaveUp'): number =>
+        fronts.reduce((total, each) => total + each[field], 0)
+      const route = routes.find((each) => each.row === row)
+      const time = age(Math.max(...fronts.map(({ withinMs }) => withinMs)))
+      const ends = [
+        sum('errors') > 0 && `${sum('errors')} got an error`,
+        sum('gaveUp') > 0 && `${sum('gaveUp')} clients gave up waiting`,
+      ]
+      const cause =
+        sum('gaveUp') > sum('errors')
+          ? 'its servers hang, or are overloaded'
+          : '`aries explain --requests` shows the errors'
+      return `${fronts.map(({ id }) => id).join(', ')}: route ${route ? routeText(route) : row} fails: of ${sum('requests')} requests in the last ${time}, ${ends.filter(Boolean).join(' and ')}; ${cause}`
+    },
+  )
+  const more = lines.length - FAILING_ROUTES_MAX
+  return more > 1 ? [...lines.slice(0, FAILING_ROUTES_MAX), `${more} more routes fail`] : lines
+}
+
+/** `shop.example/orders (POST)` */
+export function routeText({ host = '', path, conditions }: RouteInfo): string {
+  return `${host}${path}${conditions ? ` (${conditions.join(', ')})` : ''}`
 }
 
 const SICKNESS_WORDS = {
@@ -477,6 +522,15 @@ export function ageSince(atMs: number): string {
 
 export function percent(part: number): string {
   return `${(part * 100).toFixed(part < 0.1 ? 1 : 0)}%`
+}
+
+export function rateText(perSecond: number): string {
+  return perSecond.toFixed(perSecond < 10 ? 1 : 0)
+}
+
+/** A target counts a request at its start and the failure at its end, so `part` may exceed `whole`. */
+export function shareText(part: number, whole: number): string {
+  return part + whole === 0 ? '-' : percent(part / Math.max(part, whole))
 }
 
 export function copiesText(n: number): string {

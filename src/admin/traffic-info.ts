@@ -1,18 +1,46 @@
+import { nameOfRoute, positionOf } from '../config/routes.ts'
+import type { Route } from '../config/schema.ts'
+
+/** The row of the requests that match no route. */
+export const UNROUTED = '(no route)'
+/** The row that routes or targets without their own share. */
+export const OTHERS = '(others)'
+
+/** The row of each route's traffic: its name in the metrics, with ` #2` for the second route of that name. */
+export function rowsOfRoutes(
+  routes: readonly Pick<Route, 'name' | 'listener' | 'host' | 'path' | 'position'>[],
+): string[] {
+  const positions = new Map<string, number[]>()
+  return routes.map((route, order) => {
+    const [name, position] = [nameOfRoute(route), positionOf(route, order)]
+    const known = positions.get(name) ?? []
+    if (!known.includes(position)) positions.set(name, [...known, position])
+    const index = positions.get(name)!.indexOf(position)
+    return index === 0 ? name : `${name} #${index + 1}`
+  })
+}
+
+export function nameOfRow(row: string): string {
+  return row.replace(/ #\d+$/, '')
+}
+
 /** Traffic of one front in the last 15 minutes. */
 export interface TrafficInfo {
   /** All routes together. */
   readonly all: TrafficSeries
-  /** By name of the route in the metrics. Routes without requests are missing. */
+  /** By the `row` of the route, or `(no route)`. Routes without requests are missing. */
   readonly routes: Readonly<Record<string, TrafficSeries>>
   /** By node or URL of the upstream: those with the most requests. */
   readonly targets: Readonly<Record<string, TrafficSeries>>
 }
 
-/** One value for each interval of 15 seconds, oldest first. */
+/** One value for each interval of 15 seconds, oldest first, and then the present one: that of the last 10 to 15 seconds. */
 export interface TrafficSeries {
   readonly requestsPerSecond: readonly number[]
   /** Responses with status 500 to 599, and requests without a whole response. */
   readonly errorsPerSecond: readonly number[]
+  /** Requests whose client gave up waiting. Absent: the front runs 0.9.0. */
+  readonly gaveUpPerSecond?: readonly number[]
   /** Time that 99% of the responses took at most. Null: there were none. */
   readonly p99Ms: readonly (number | null)[]
 }

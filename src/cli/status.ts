@@ -11,9 +11,13 @@ import {
   count,
   harmless,
   notesOf,
+  rateText,
+  routeText,
+  shareText,
   stateOf,
   table,
 } from '../admin/text.ts'
+import { OTHERS, UNROUTED } from '../admin/traffic-info.ts'
 import { dateOf } from '../base/certificate.ts'
 import type { NodeStatusInfo, ProcessInfo } from '../wire/rpc.ts'
 import { warnOfMissingFronts, withClient, withMember } from './admin/client.ts'
@@ -50,15 +54,49 @@ async function otherFronts(
   return answers.flat()
 }
 
-const ROUTES: readonly Column<RouteInfo>[] = [
-  {
-    title: 'ROUTE',
-    cell: ({ host = '', path, conditions }) =>
-      `${host}${path}${conditions ? ` (${conditions.join(', ')})` : ''}`,
-  },
-  { title: 'KIND', cell: ({ kind }) => kind },
-  { title: 'TARGETS', cell: ({ targets }) => targets.join(' ') },
-]
+/** The traffic is that of all fronts, and is left out while there is none. */
+function routesTable(routes: readonly RouteInfo[], members: readonly NodeStatusInfo[]): string {
+  const fronts = members.flatMap(({ traffic }) => (traffic ? [traffic] : []))
+  const used = new Set(fronts.flatMap((traffic) => Object.keys(traffic)))
+  const rows = [
+    ...routes.map((route, i) => ({
+      ...route,
+      text: routeText(route),
+      // The paths and hosts of a list are counted together.
+      row: route.row === routes[i - 1]?.row ? undefined : route.row,
+    })),
+    ...[OTHERS, UNROUTED].flatMap((row) =>
+      used.has(row) ? { row, text: row, kind: '', targets: [] } : [],
+    ),
+  ]
+  type Row = (typeof rows)[number]
+  const figure = (
+    title: string,
+    field: `${'requests' | 'errors' | 'gaveUp'}PerSecond`,
+  ): Column<Row> => ({
+    title,
+    right: true,
+    cell: ({ row }) => {
+      if (row === undefined) return ''
+      const [own, all] = [field, 'requestsPerSecond' as const].map((each) =>
+        fronts.reduce((sum, traffic) => sum + (traffic[row]?.[each] ?? 0), 0),
+      )
+      return field === 'requestsPerSecond' ? rateText(all!) : shareText(own!, all!)
+    },
+  })
+  const figures = [
+    figure('REQUESTS/S', 'requestsPerSecond'),
+    figure('ERRORS', 'errorsPerSecond'),
+    figure('GAVE UP', 'gaveUpPerSecond'),
+  ]
+  const columns: readonly Column<Row>[] = [
+    { title: 'ROUTE', cell: ({ text }) => text },
+    ...(used.size > 0 ? figures : []),
+    { title: 'KIND', cell: ({ kind }) => kind },
+    { title: 'TARGETS', cell: ({ targets }) => targets.join(' ') },
+  ]
+  return table(columns, rows)
+}
 
 const ADDRESSES: readonly Column<AddressRow>[] = [
   { title: 'ADDRESS', cell: ({ address }) => address },
@@ -87,7 +125,7 @@ function statusText(cluster: ClusterInfo, members: readonly NodeStatusInfo[]): s
     membersTable(cluster.members, members),
     ...(addresses.length === 0 ? [] : ['', table(ADDRESSES, addresses)]),
     '',
-    table(ROUTES, cluster.routes),
+    routesTable(cluster.routes, members),
     ...(latencyTargets.length === 0 ? [] : ['', table(LATENCY_TARGETS, latencyTargets)]),
     ...(notes.length === 0 ? [] : ['', bold('WARNINGS'), ...new Set(notes.map(noteLine))]),
   ].join('\n')

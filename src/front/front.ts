@@ -8,7 +8,6 @@ import { closeSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { FrontOverview } from '../admin/api.ts'
 import { RecordedRequests } from '../admin/recorded-requests.ts'
-import type { TrafficCounts } from '../admin/traffic-info.ts'
 import type { UpstreamInfo } from '../admin/upstream-info.ts'
 import { parseAddress } from '../base/address.ts'
 import type { Certificate } from '../base/certificate.ts'
@@ -52,9 +51,9 @@ import {
   protocolOf,
 } from './listeners/listen.ts'
 import type { FrontStats, TrafficSum } from './metrics/metrics.ts'
-import { INTERVAL_MS, TrafficHistory } from './metrics/traffic-history.ts'
+import { READING_MS, TrafficHistory } from './metrics/traffic-history.ts'
 import { FrontGates } from './overload/front-gates.ts'
-import { type OverloadReport, OverloadStatus } from './overload/overload-status.ts'
+import { type OverloadReport, overloadReport } from './overload/overload-status.ts'
 import { ResponseWait, type WaitLimits } from './response-wait.ts'
 import { RouteTable } from './routes/routes.ts'
 import type { ShardConfig, TrafficReports } from './shards/shard-ipc.ts'
@@ -144,8 +143,7 @@ export class Front {
   readonly #hasPredecessor: boolean
   #refreshing: NodeJS.Timeout | undefined
   readonly #gates: FrontGates
-  readonly #overload = new OverloadStatus()
-  readonly #history = new TrafficHistory(performance.now())
+  readonly history: TrafficHistory
   #recording: NodeJS.Timeout | undefined
   #unsubscribe: () => void = () => {}
   /** Changes of the configuration are applied one after the other. */
@@ -213,6 +211,7 @@ export class Front {
         }),
       },
     )
+    this.history = new TrafficHistory(this.#shards)
   }
 
   /**
@@ -257,12 +256,10 @@ export class Front {
     this.#setStates(table)
     this.#refreshing = setInterval(() => this.#refreshBoard(), this.#boardMs)
     this.#recording = setInterval(() => {
-      const traffic = this.traffic()
-      this.#history.record(traffic, performance.now())
-      this.#overload.record(traffic)
+      if (!this.history.read()) return
       this.#gates.sweep()
       this.shareMemory()
-    }, INTERVAL_MS)
+    }, READING_MS)
     await this.states.awaitFirstChecks()
   }
 
@@ -415,25 +412,20 @@ export class Front {
 
   /** Traffic of each route and target, also at most about a second old. */
   traffic(): TrafficSum {
-    return this.#shards.traffic()
-  }
-
-  trafficCounts(): TrafficCounts {
-    return this.#history.counts(this.traffic())
+    return this.#shards.traffic().byName()
   }
 
   overload(): OverloadReport {
-    return this.#overload.report(this.#config.routes, this.traffic(), this.#gates)
+    return overloadReport(this.#config.routes, this.traffic(), this.history.minuteAgo, this.#gates)
   }
 
   /** The state of each upstream, with its latency. The requests in flight include those of replaced processes. */
   upstreams(): UpstreamInfo[] {
-    const traffic = this.traffic()
     const replaced = this.replaced.inFlight()
     return this.states.list().map((info) => ({
       ...info,
       inFlight: info.inFlight + (replaced.get(info.url) ?? 0),
-      p99Ms: this.#history.p99MsOf(info.url, traffic),
+      p99Ms: this.history.p99MsOf(info.url),
     }))
   }
 
@@ -441,7 +433,7 @@ export class Front {
     const { terms } = this.certificates
     const ends = this.certificates.ends().sort((a, b) => a.untilMs - b.untilMs)
     return {
-      traffic: this.#history.info(this.traffic(), performance.now()),
+      traffic: this.history.info(),
       listeners: this.#listeners.map((listener) => ({
         address: listener.name,
         ...(listener.label !== undefined && { name: listener.label }),

@@ -12,6 +12,14 @@ type Table = MetricTable<Front>
 const SERVING_METRICS: Table = [
   ...of(TOTAL_METRICS, (front) => front.replaced.addToStats(front.stats())),
   ...of(TRAFFIC_METRICS, (front) => front.replaced.addToTraffic(front.traffic())),
+  [
+    {
+      name: 'aries_front_unrouted_requests_total',
+      help: 'Requests that matched no route.',
+      kind: 'counter',
+    },
+    ({ history }) => history.unrouted,
+  ],
   ofUpstreams(
     'gauge',
     'aries_front_upstream_up',

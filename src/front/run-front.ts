@@ -161,7 +161,7 @@ class RunningFront implements Running {
       },
       requests: this.#front.requests,
       refreshStatus: () => this.#front.files.refresh(),
-      traffic: () => this.#front.trafficCounts(),
+      traffic: () => this.#front.history.counts(),
       overview: () => this.#front.overview(),
       replace: () => this.#replace('admin API'),
       checkRestart,
@@ -474,7 +474,7 @@ class RunningFront implements Running {
       leftMs: wait?.leftMs,
     }
     const replaced = this.#front.replaced.infos()
-    return this.#member.status({
+    const status = this.#member.status({
       ready: canServe && !this.#front.isWarmingUp && (!lacksNodes || servesOthers),
       notes: [
         this.#failure,
@@ -505,6 +505,7 @@ class RunningFront implements Running {
       ...(stopping && { stopping }),
       ...(replaced.length > 0 && { replaced }),
     })
+    return { ...status, traffic: this.#front.history.routes() }
   }
 
   /** Opens the ports that only one process can have. */

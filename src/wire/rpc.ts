@@ -444,6 +444,8 @@ export interface NodeStatusInfo {
   readonly isDrained?: boolean
   /** The limits that have refused or ended work since the member started. Absent: none has. */
   readonly limits?: readonly ReachedLimit[]
+  /** Of a front: the traffic of the last 10 to 15 seconds, by the `row` of the route. Idle routes are left out. */
+  readonly traffic?: Readonly<Record<string, RouteTraffic>>
   /** Of a front. Absent: no route has a latency target. */
   readonly latencyTargets?: readonly LatencyTargetInfo[]
   /** Only `aries restart` has drained the member, so a repeated `aries restart` puts it back into use. */
@@ -456,6 +458,21 @@ export interface NodeStatusInfo {
   }
   /** Of a front: its replaced processes that still have connections. */
   readonly replaced?: readonly ReplacedFrontInfo[]
+}
+
+export interface RouteTraffic {
+  readonly requestsPerSecond: number
+  /** Responses with status 500 to 599, and responses that were cut. */
+  readonly errorsPerSecond: number
+  readonly gaveUpPerSecond: number
+  readonly inFlight: number
+  /** Most of its latest requests have failed, or their clients have given up waiting. */
+  readonly failing?: {
+    readonly requests: number
+    readonly errors: number
+    readonly gaveUp: number
+    readonly withinMs: number
+  }
 }
 
 export interface ReplacedFrontInfo {

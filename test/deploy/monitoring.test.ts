@@ -145,6 +145,17 @@ t.test(
           input_series: [
             series(`${route},code="2xx"}`, '0+90x60'),
             series(`${route},code="5xx"}`, '0+10x60'),
+            // Users leave one in five long polls, and all clients of a server that hangs.
+            ...Object.entries({ '/poll': [4, 1], '/hangs': [0, 5] }).flatMap(
+              ([name, [good, left]]) => {
+                const labels = `job="aries",id="f1",route="${name}"`
+                return [
+                  series(`aries_front_route_requests_total{${labels},code="2xx"}`, `0+${good}x60`),
+                  series(`aries_front_route_aborts_total{${labels},by="client"}`, `0+${left}x60`),
+                  series(`aries_front_route_gave_up_total{${labels}}`, `0+${left}x60`),
+                ]
+              },
+            ),
             series('aries_node_ready{job="aries",id="n1"}', '0x60'),
             series('aries_node_ready{job="aries",id="n2"}', '1x60'),
             series('aries_node_store_refusing{job="aries",id="n1"}', '1x60'),
@@ -160,6 +171,7 @@ t.test(
           ],
           alert_rule_test: [
             firing('AriesRouteErrors', { route: '/a', severity: 'critical' }),
+            firing('AriesRouteHangs', { route: '/hangs', severity: 'critical' }),
             firing('AriesNodeNotReady', { id: 'n1', severity: 'warning' }),
             firing('AriesNoNodeReady'),
             firing('AriesMemberRestartsOften', { id: 'f1', severity: 'warning' }),

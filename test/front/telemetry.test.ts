@@ -1,5 +1,6 @@
 import t from 'tap'
-import { bucketOf, Meters, OTHERS } from '../../src/front/metrics/meters.ts'
+import { OTHERS, UNROUTED } from '../../src/admin/traffic-info.ts'
+import { bucketOf, Meters } from '../../src/front/metrics/meters.ts'
 import {
   BOUNDS_MS,
   METERED_ROUTES_MAX,
@@ -7,91 +8,117 @@ import {
   TARGET,
   TrafficSum,
 } from '../../src/front/metrics/metrics.ts'
-import { quantile, TrafficHistory } from '../../src/front/metrics/traffic-history.ts'
+import { quantile, READING_MS, TrafficHistory } from '../../src/front/metrics/traffic-history.ts'
 import { commonLine } from '../../src/front/telemetry/access-log.ts'
 
-const INTERVAL_MS = 15_000
-
-function sumOf(meters: Meters): TrafficSum {
-  const sum = new TrafficSum()
-  sum.add(meters.rows())
-  return sum
-}
-
-t.test('rates, errors and p99 of each interval, for 15 minutes', (t) => {
+/** The history of one shard. `pass` lets readings pass. */
+function newHistory() {
   const meters = new Meters()
-  const history = new TrafficHistory(0)
-  const [shop, api] = ['/shop', '/api'].map((name) => meters.route(name))
-  const target = meters.target('http://a')
-  const serve = (status: number, ms: number, times: number): void => {
-    for (let i = 0; i < times; i++) {
-      shop!.began()
-      shop!.ended(status, 0, 0, ms)
-      target.attemptStarted()
-      if (status === 0) target.unanswered()
-      else target.answered(status, ms)
+  const shards = {
+    countedMs: 0,
+    traffic(): TrafficSum {
+      const sum = new TrafficSum()
+      sum.add(meters.rows())
+      return sum
+    },
+  }
+  const history = new TrafficHistory(shards)
+  const pass = (readings: number): void => {
+    for (let i = 0; i < readings; i++) {
+      shards.countedMs += READING_MS
+      history.read()
     }
   }
-  const info = (nowMs: number) => history.info(sumOf(meters), nowMs)
-  t.same(info(6_000).routes, {}, 'no route has requests')
-  serve(200, 1, 60)
-  t.same(info(4_000).all.requestsPerSecond, [], 'it is too early')
-  t.same(info(6_000).all.requestsPerSecond, [10], 'the first interval is still running')
-  history.record(sumOf(meters), INTERVAL_MS)
-  serve(500, 100, 15)
-  serve(0, 1, 15)
-  api!.began()
-  api!.ended(200, 0, 0, 1)
-  history.record(sumOf(meters), 2 * INTERVAL_MS)
-  const { all, routes, targets } = info(2 * INTERVAL_MS)
-  t.same(Object.keys(routes), ['/shop', '/api'], 'the busiest first')
-  t.same(routes['/shop']!.requestsPerSecond, [4, 2])
-  t.same(routes['/shop']!.errorsPerSecond, [0, 2])
-  t.same(routes['/api']!.p99Ms, [null, 0.995])
-  t.same(all.requestsPerSecond, [4, 2.07])
-  t.same(targets['http://a']!.errorsPerSecond, [0, 2])
+  const serve = (row: string, status: number, ms: number, times: number): void => {
+    const meter = meters.route(row)
+    for (let i = 0; i < times; i++) {
+      meter.began()
+      if (status === 499) meter.leftWaiting(ms)
+      else meter.responded(status, ms)
+      meter.ended(status, 0, 0, ms)
+    }
+  }
+  return { meters, shards, history, pass, serve }
+}
+
+t.test('rates, errors and p99 of each interval, for 15 minutes', async (t) => {
+  const { history, pass, serve } = newHistory()
+  serve('/shop', 200, 1, 60)
+  pass(3)
+  serve('/shop', 500, 100, 15)
+  serve('/shop', 0, 1, 15)
+  serve('/api', 200, 1, 1)
+  pass(3)
+  const { all, routes } = history.info()
+  t.same(routes['/shop']!.requestsPerSecond, [4, 2, 0])
+  t.same(routes['/shop']!.errorsPerSecond, [0, 2, 0])
+  t.same(routes['/api']!.p99Ms, [null, 0.995, null])
+  t.same(all.requestsPerSecond, [4, 2.07, 0])
   t.ok(routes['/shop']!.p99Ms[1]! > 64 && routes['/shop']!.p99Ms[1]! < 128)
-
-  for (let i = 3; i <= 70; i++) history.record(sumOf(meters), i * INTERVAL_MS)
-  t.same(info(70 * INTERVAL_MS).routes, {}, 'it was longer ago')
-  serve(200, 1, 15)
-  history.record(sumOf(meters), 71 * INTERVAL_MS)
-  t.equal(info(71 * INTERVAL_MS).all.requestsPerSecond.length, 60)
-  t.equal(info(71 * INTERVAL_MS).all.requestsPerSecond.at(-1), 1)
-  t.end()
+  pass(3 * 60)
+  t.same(history.info().routes, {}, 'it was longer ago')
+  serve('/shop', 200, 1, 15)
+  pass(3)
+  t.same(history.info().all.requestsPerSecond, [...Array(59).fill(0), 1, 0])
 })
 
-t.test('the trial of a configuration gets the latest requests of a route', async (t) => {
-  const meters = new Meters()
-  const history = new TrafficHistory(0)
-  let intervals = 0
-  const serve = (status: number, ms: number, times: number): void => {
-    for (let i = 0; i < times; i++) meters.route('/a').ended(status, 0, 0, ms)
-    history.record(sumOf(meters), ++intervals * INTERVAL_MS)
+t.test('the rate of a steady load is steady, whenever the shards report', async (t) => {
+  const { shards, history, serve } = newHistory()
+  const rates = new Set<number | undefined>()
+  for (let report = 1; report < 100; report++) {
+    serve('/a', 200, 1, 40)
+    shards.countedMs += 1_000
+    if ([0, 4, 10].includes(report % 15)) history.read()
+    rates.add(history.routes()['/a']?.requestsPerSecond)
   }
-  const latest = () => history.counts(sumOf(meters)).latest?.['/a']
-  serve(500, 1, 1_000)
-  serve(200, 2_000, 60)
+  t.same([...rates], [40])
+})
+
+t.test('a route fails if most clients give up, but not if they navigate away', async (t) => {
+  const { history, pass, serve } = newHistory()
+  for (const row of ['/hangs', '/search', '/mixed']) serve(row, 200, 3, 1_000)
+  for (const row of ['/poll', '/mixed']) serve(row, 204, 25_000, 5)
+  serve('/overloaded', 200, 7_900, 100)
+  pass(3)
+  for (const row of ['/hangs', '/mixed', '/poll']) serve(row, 499, 8_000, 50)
+  serve('/overloaded', 499, 7_990, 50)
+  serve('/search', 499, 300, 50)
+  pass(1)
+  const failing = () =>
+    Object.entries(history.routes()).flatMap(([row, its]) => (its.failing ? row : []))
+  t.same(failing(), ['/hangs', '/mixed', '/overloaded'])
+  serve('/hangs', 200, 3, 20)
+  pass(2)
+  t.same(failing(), ['/mixed', '/overloaded'], 'a quiet route is judged by its last minute')
+  pass(12)
+  t.same(failing(), [])
+})
+
+t.test('the trial of a configuration gets the latest requests of a name', async (t) => {
+  const { history, pass, serve: count } = newHistory()
+  const serve = (row: string, status: number, ms: number, times: number): void => {
+    count(row, status, ms, times)
+    pass(3)
+  }
+  const latest = () => history.counts().latest['/a']
+  serve('/a', 500, 1, 1_000)
+  serve('/a #2', 200, 2_000, 60)
   t.same(latest(), { requests: 1_060, errors: 1_000, slow: 60, abandoned: 0 })
-  serve(499, 1, 60)
-  serve(101, 60_000, 5)
+  serve('/a', 499, 1, 60)
+  serve('/a', 101, 60_000, 5)
   t.same(latest(), { requests: 125, errors: 0, slow: 60, abandoned: 60 }, 'a tunnel is not slow')
+  t.same(history.counts().recent, ['/a'])
 })
 
-t.test('forgets the history of a removed route', (t) => {
-  const history = new TrafficHistory(0)
-  const served = (times: number): TrafficSum => {
-    const meters = new Meters()
-    for (let i = 0; i < times; i++) meters.route('/a').ended(200, 0, 0, 1)
-    return sumOf(meters)
-  }
-  history.record(served(30), INTERVAL_MS)
-  history.record(new TrafficSum(), 2 * INTERVAL_MS)
-  t.same(history.info(new TrafficSum(), 2 * INTERVAL_MS).routes, {})
-  history.record(served(15), 3 * INTERVAL_MS)
-  const { routes } = history.info(served(15), 3 * INTERVAL_MS)
-  t.same(routes['/a']?.requestsPerSecond, [0, 0, 1])
-  t.end()
+t.test('counts a route that was removed and added again from 0', async (t) => {
+  const { meters, history, pass, serve } = newHistory()
+  serve('/a', 200, 1, 30)
+  pass(3)
+  meters.keepRoutes(new Set())
+  t.same(history.info().routes, {})
+  serve('/a', 200, 1, 15)
+  pass(3)
+  t.same(history.info().routes['/a']?.requestsPerSecond, [2, 1, 0])
 })
 
 t.test('a quantile lies within its bucket', (t) => {
@@ -127,13 +154,13 @@ t.test('adds up the shards, and puts routes above the limit into one row', async
   const ended = new TrafficSum()
   ended.add(meters.rows(), true)
   sum.addEnded(ended)
-  t.equal(sum.routes.size, METERED_ROUTES_MAX + 1)
+  t.equal(sum.byName().routes.size, METERED_ROUTES_MAX + 1)
   t.equal(sum.routes.get('/0')![ROUTE.inFlight], 2, 'nothing is in flight in one that ended')
   t.equal(sum.routes.get(OTHERS)![ROUTE.inFlight], 4)
   t.equal(sum.targets.get('n1')![TARGET.attempts], 3)
   meters.keepRoutes(new Set(['/1']))
   meters.forgetTarget('n1')
-  t.same(meters.rows().routes.names, ['/1', OTHERS])
+  t.same(meters.rows().routes.names, ['/1', OTHERS, UNROUTED])
   t.same(meters.rows().targets.names, [])
 })
 

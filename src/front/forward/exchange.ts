@@ -82,6 +82,8 @@ export class Exchange implements AttemptHandler, FileHandler, StepExchange, Body
   #filter: BodyFilter | undefined
   #bytesOut = 0
   #isClientFull = false
+  /** Its age when the client half-closed. Probes find out only later that the client has left. */
+  #halfClosedMs: number | undefined
   /** The errors that the front and that a node answered with. */
   #error: ErrorCode | undefined
   #fault: ErrorCode | undefined
@@ -458,6 +460,7 @@ export class Exchange implements AttemptHandler, FileHandler, StepExchange, Body
     if (instead !== undefined) return false
     this.#filter = steps.body?.(response, head, isBodiless ? undefined : this)
     this.#status = status
+    if (this.#halfClosedMs === undefined) steps.meter?.responded(status, this.ageMs)
     this.#client.writer.begin(head, response, isBodiless)
     return true
   }
@@ -597,9 +600,16 @@ export class Exchange implements AttemptHandler, FileHandler, StepExchange, Body
     if (this.#filter?.isFull !== true) this.#attempt!.resume()
   }
 
+  clientHalfClosed(): void {
+    this.#halfClosedMs ??= this.ageMs
+  }
+
   clientClosed(): void {
     if (this.#isOver) return
-    if (this.#status === 0) this.#steps.meter?.leftWaiting()
+    // A client that cancels its upload has not waited.
+    const waitedMs = this.#client.body.ended ? (this.#halfClosedMs ?? this.ageMs) : 0
+    if (this.#status === 0 && this.#steps.meter?.leftWaiting(waitedMs) === true)
+      this.#attempt?.target.meter?.gaveUp()
     this.#stop()
     this.#close(499)
   }

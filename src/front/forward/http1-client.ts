@@ -177,6 +177,7 @@ export class Http1Connection
   }
 
   protected onHalfClose(): void {
+    this.#exchange?.clientHalfClosed()
     if (this.body.ended && this.#mayProbe && this.#exchange!.mayBeGivenUp) this.#probeAtOnce()
     else if (this.body.ended) this.#setDeadline()
     else if (this.#exchange?.isResponding === true) reset(this.#socket)

@@ -1,5 +1,6 @@
 /** What a shard counts its requests with. A request adds to plain numbers and allocates nothing. */
 import type { RouteKind } from '../../admin/request-detail.ts'
+import { nameOfRow, OTHERS, UNROUTED } from '../../admin/traffic-info.ts'
 import type { OptionField } from '../../route/options/list.ts'
 import { type Outcome, SAMPLES_PER_ROUND, Sampler } from '../../sickness/sampler.ts'
 import {
@@ -17,8 +18,13 @@ import {
   type Traffic,
 } from './metrics.ts'
 
-/** Name of the row that routes or targets without their own share. */
-export const OTHERS = '(others)'
+/** A client that leaves sooner has navigated away. One whose time limit is a second has given up. */
+const PATIENT_MS = 900
+/** Late responses are counted by the time until their head, in steps up to about a minute. */
+const LATE_STEP_MS = 250
+const LATE_STEPS = 256
+/** A wait is usual for a route, as for long polls, if this share of its responses comes even later. */
+const USUAL_SHARE = 0.1
 
 /** With many targets and shards, each has fewer samples in a round, so that the effort of the main thread stays small. */
 const SAMPLES_IN_ALL = 1_000
@@ -41,6 +47,8 @@ export function countRequest(stats: ShardStats, kind: RouteKind, status: number,
 
 export class RouteMeter {
   readonly values = new Float64Array(ROUTES.length)
+  /** Undefined: no response has been late. */
+  #late: Float64Array | undefined
 
   /** A request has matched the route. */
   began(): void {
@@ -70,9 +78,23 @@ export class RouteMeter {
     observe(this.values, ROUTE.queueTime, ms)
   }
 
-  /** The client has left before the response began. */
-  leftWaiting(): void {
-    this.values[ROUTE.leftWaiting]! += 1
+  /** A response begins, `ms` after its request. */
+  responded(status: number, ms: number): void {
+    if (ms < PATIENT_MS || status >= 500) return
+    this.#late ??= new Float64Array(LATE_STEPS)
+    this.#late[lateStepOf(ms)]! += 1
+  }
+
+  /** The client has left before the response began. Returns whether it has given up. */
+  leftWaiting(waitedMs: number): boolean {
+    const { values } = this
+    values[ROUTE.leftWaiting]! += 1
+    if (waitedMs < PATIENT_MS) return false
+    const later = this.#late?.subarray(lateStepOf(waitedMs) + 1).reduce((a, b) => a + b, 0) ?? 0
+    const answered = values[ROUTE['2xx']]! + values[ROUTE['3xx']]! + values[ROUTE['4xx']]!
+    if (later > USUAL_SHARE * answered) return false
+    values[ROUTE.gaveUp]! += 1
+    return true
   }
 
   refusedAsLate(): void {
@@ -123,6 +145,10 @@ export class TargetMeter {
     this.values[TARGET.responseErrors]! += 1
   }
 
+  gaveUp(): void {
+    this.values[TARGET.gaveUp]! += 1
+  }
+
   /** Bytes of request bodies and of raw connections. */
   sent(bytes: number): void {
     this.values[TARGET.bytesSent]! += bytes
@@ -150,12 +176,18 @@ export class TargetMeter {
 export class Meters {
   /** By node. They are apart from those of requests, which many messages would crowd out. */
   readonly #messageSamplers = new Map<string, Sampler>()
+  readonly unrouted = new RouteMeter()
   readonly #routes = new Map<string, RouteMeter>()
+  /** By row: the further routes of a name. */
+  readonly #namesakes = new Map<string, RouteMeter>()
   readonly #targets = new Map<string, TargetMeter>()
 
-  /** `name`: that of a `CompiledRoute`. Routes with the same name share a meter. */
-  route(name: string): RouteMeter {
-    return meterFor(this.#routes, name, METERED_ROUTES_MAX, () => new RouteMeter())
+  /** `row`: see `rowsOfRoutes`. */
+  route(row: string): RouteMeter {
+    const name = nameOfRow(row)
+    const first = meterFor(this.#routes, name, METERED_ROUTES_MAX, () => new RouteMeter())
+    if (row === name || !this.#routes.has(name)) return first
+    return this.#namesakes.getOrInsertComputed(row, () => new RouteMeter())
   }
 
   /** `id`: that of a `Target`. */
@@ -168,8 +200,11 @@ export class Meters {
 
   /** Drops the meters of routes that are no longer configured. */
   keepRoutes(names: ReadonlySet<string>): void {
-    for (const name of this.#routes.keys()) {
-      if (!names.has(name) && name !== OTHERS) this.#routes.delete(name)
+    // A namesake stays as long as its name, whose counters must not fall.
+    for (const meters of [this.#routes, this.#namesakes]) {
+      for (const row of meters.keys()) {
+        if (!names.has(nameOfRow(row)) && row !== OTHERS) meters.delete(row)
+      }
     }
   }
 
@@ -198,10 +233,17 @@ export class Meters {
 
   rows(): Traffic {
     return {
-      routes: rowsOf(this.#routes, ROUTES.length),
+      routes: rowsOf(
+        new Map([...this.#routes, ...this.#namesakes, [UNROUTED, this.unrouted]]),
+        ROUTES.length,
+      ),
       targets: rowsOf(this.#targets, TARGETS.length),
     }
   }
+}
+
+function lateStepOf(ms: number): number {
+  return Math.min(LATE_STEPS - 1, Math.trunc(ms / LATE_STEP_MS))
 }
 
 /** `first`: index of the field for 1xx. */

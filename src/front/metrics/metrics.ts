@@ -6,6 +6,7 @@
 
 import type { MetricTable } from '../../admin/metrics.ts'
 import { ROUTE_KINDS, type RouteKind } from '../../admin/request-detail.ts'
+import { nameOfRow, UNROUTED } from '../../admin/traffic-info.ts'
 import { OPTIONS } from '../../route/options/list.ts'
 import {
   counter,
@@ -252,6 +253,11 @@ export const ROUTES = rowKind(
       'leftWaiting',
     ),
     counter(
+      'aries_front_route_gave_up_total',
+      'Those of them whose client gave up waiting: it waited for about a second or more, and for longer than nine in ten responses of the route take.',
+      'gaveUp',
+    ),
+    counter(
       'aries_front_route_latency_refusals_total',
       'Requests refused because they would have missed `latencyTargetMs`.',
       'refusedAsLate',
@@ -308,6 +314,11 @@ export const TARGETS = rowKind(
       'responseErrors',
     ),
     counter(
+      'aries_front_target_gave_up_total',
+      'Attempts whose client gave up waiting for the target.',
+      'gaveUp',
+    ),
+    counter(
       'aries_front_target_bytes_total',
       'Bytes sent to each target (`out`) and received from it (`in`): bodies and raw connections.',
       { direction: { out: 'bytesSent', in: 'bytesReceived' } },
@@ -356,6 +367,18 @@ export class TrafficSum {
   add({ routes, targets }: Traffic, ended = false): void {
     addRows(this.routes, routes, ROUTES, ended)
     addRows(this.targets, targets, TARGETS, ended)
+  }
+
+  /** The rows that the metrics have: one for all routes with the same name, and none for requests without a route. */
+  byName(): TrafficSum {
+    const sum = new TrafficSum()
+    for (const [row, values] of this.routes) {
+      const same = sum.routes.get(nameOfRow(row))
+      if (same !== undefined) addValues(same, values)
+      else if (row !== UNROUTED) sum.routes.set(nameOfRow(row), values.slice())
+    }
+    for (const [id, values] of this.targets) sum.targets.set(id, values.slice())
+    return sum
   }
 
   /** Adds the rows of `ended` that exist here. The others are no longer configured. */

@@ -1,17 +1,25 @@
 import {
   type Counts,
   countedSince,
+  nameOfRow,
   type TrafficCounts,
   type TrafficInfo,
   type TrafficSeries,
+  UNROUTED,
 } from '../../admin/traffic-info.ts'
-import { BOUNDS_MS, histogramOf, ROUTE, TARGET, type TrafficSum } from './metrics.ts'
+import type { RouteTraffic } from '../../wire/rpc.ts'
+import { BOUNDS_MS, histogramOf, ROUTE, TARGET, TrafficSum } from './metrics.ts'
 
-export const INTERVAL_MS = 15_000
-/** 15 minutes. */
+export const READING_MS = 5_000
+/** The readings of an interval of the history, and its intervals: 15 seconds and 15 minutes. */
+const INTERVAL_READINGS = 3
 const INTERVALS = 60
-/** Minimum age of the current interval before it is shown, because shards report only once a second. */
-const SHOWN_MS = 5_000
+/** The readings that are kept: a minute. Present figures are those since the third last: 10 to 15 seconds. */
+const READINGS = 13
+const PRESENT_READINGS = 3
+/** A route fails if most of its requests do, and so many. One with few requests is judged by up to a minute. */
+const FAILED_MIN = 3
+const JUDGED_MIN = 10
 /** Most targets that `info` returns. */
 const TARGETS_MAX = 200
 const SLOW_MS = 1_000
@@ -22,184 +30,239 @@ const SLOW_MS = 1_000
 const LATEST_REQUESTS_MIN = 100
 const ALL = ''
 
+type Rows = ReadonlyMap<string, Float64Array>
+
 /** The counters of a meter row from which rates are computed. */
 interface Rates {
   readonly requests: number
   readonly errors: number
+  readonly gaveUp: number
   readonly buckets: Float64Array
 }
 
-type Read = (row: Float64Array) => Rates
+type Point = readonly [requests: number, errors: number, gaveUp: number, p99Ms: number]
 
-/** Requests, errors and p99 of an interval. */
-const FIELDS = 3
+const IDLE: Point = [0, 0, 0, 0]
 
-interface Series {
-  /** The counters at the end of the last interval. */
-  before: Rates
-  /** The newest interval is at the end. */
-  readonly values: Float32Array
+interface Reading {
+  readonly sum: TrafficSum
+  /** When the shards have counted it. */
+  readonly countedMs: number
 }
 
-const NOTHING: Rates = { requests: 0, errors: 0, buckets: new Float64Array(BOUNDS_MS.length + 1) }
+/** The rates between two readings. Rows without requests are left out. */
+type Interval = Readonly<Record<'routes' | 'targets', ReadonlyMap<string, Point>>>
 
-/**
- * The traffic of the last 15 minutes, for the page of the admin port. Every 15 seconds it records the sums of all
- * shards. Its size depends only on the numbers of routes and targets.
- */
+/** The traffic of a front, for its status and the page: now, and in the last 15 minutes. */
 export class TrafficHistory {
-  readonly #routes = new Map<string, Series>()
-  readonly #targets = new Map<string, Series>()
+  readonly #shards: { traffic(): TrafficSum; readonly countedMs: number }
+  /** The oldest first, like the intervals. */
+  #readings: readonly Reading[]
+  #intervals: readonly Interval[] = []
+  #count = 0
   /** By route: the last two readings that lie `LATEST_REQUESTS_MIN` apart. */
   #marks = new Map<string, { readonly older?: Counts | undefined; readonly newer?: Counts }>()
-  /** Intervals that have ended. */
-  #count = 0
-  #sinceMs: number
+  /** Until the next report of a shard. */
+  #known: (Reading & Interval) | undefined
 
-  constructor(nowMs: number) {
-    this.#sinceMs = nowMs
+  constructor(shards: { traffic(): TrafficSum; readonly countedMs: number }) {
+    this.#shards = shards
+    this.#readings = [{ sum: new TrafficSum(), countedMs: shards.countedMs }]
   }
 
-  /** Ends an interval. */
-  record(sum: TrafficSum, nowMs: number): void {
-    const seconds = (nowMs - this.#sinceMs) / 1_000
-    this.#sinceMs = nowMs
-    this.#count = Math.min(INTERVALS, this.#count + 1)
-    add(this.#routes, withAll(sum.routes), routeRates, seconds)
-    add(this.#targets, sum.targets, targetRates, seconds)
+  /** Call it every `READING_MS`. Returns whether an interval has ended. */
+  read(): boolean {
+    const now = { sum: this.#shards.traffic(), countedMs: this.#shards.countedMs }
+    const start = this.#readingBefore(INTERVAL_READINGS)
+    this.#readings = [...this.#readings, now].slice(-READINGS)
+    this.#known = undefined
+    // Only routes are judged by older readings, and there may be thousands of targets.
+    this.#readings.at(-1 - INTERVAL_READINGS - 1)?.sum.targets.clear()
+    if (++this.#count % INTERVAL_READINGS !== 0) return false
+    this.#intervals = [...this.#intervals, between(start, now)].slice(-INTERVALS)
     this.#marks = new Map(
-      Array.from(sum.routes, ([name, row]) => {
-        const [marks, now] = [this.#marks.get(name) ?? {}, routeCounts(row)]
-        const isDue = countedSince(marks.newer, now).requests >= LATEST_REQUESTS_MIN
-        return [name, isDue ? { older: marks.newer, newer: now } : marks]
+      Array.from(now.sum.byName().routes, ([name, row]) => {
+        const [marks, counts] = [this.#marks.get(name) ?? {}, routeCounts(row)]
+        const isDue = countedSince(marks.newer, counts).requests >= LATEST_REQUESTS_MIN
+        return [name, isDue ? { older: marks.newer, newer: counts } : marks]
       }),
     )
+    return true
   }
 
-  info(sum: TrafficSum, nowMs: number): TrafficInfo {
-    const ms = nowMs - this.#sinceMs
-    const seconds = ms < SHOWN_MS ? undefined : ms / 1_000
-    const routes = this.#series(this.#routes, withAll(sum.routes), routeRates, seconds)
-    const targets = this.#series(this.#targets, sum.targets, targetRates, seconds)
-    const { [ALL]: all = EMPTY, ...others } = Object.fromEntries(routes)
-    return { all, routes: others, targets: Object.fromEntries(targets.slice(0, TARGETS_MAX)) }
+  /** The counters of each route's name, a minute ago. */
+  get minuteAgo(): TrafficSum['routes'] {
+    return this.#readings[0]!.sum.byName().routes
   }
 
-  counts(sum: TrafficSum): TrafficCounts {
-    const all = (
-      rows: ReadonlyMap<string, Float64Array>,
-      read: (row: Float64Array, name: string) => Counts,
-    ): Record<string, Counts> =>
-      Object.fromEntries(Array.from(rows, ([name, row]) => [name, read(row, name)]))
+  /** By row. Idle routes are left out. */
+  routes(): Record<string, RouteTraffic> {
+    const present = this.#present
+    const entries = [...present.sum.routes].flatMap(([name, row]) => {
+      const [requestsPerSecond, errorsPerSecond, gaveUpPerSecond] = present.routes.get(name) ?? IDLE
+      const [inFlight, failing] = [row[ROUTE.inFlight]!, this.#failing(name, row)]
+      if (requestsPerSecond + inFlight === 0 && !failing) return []
+      const rates = { requestsPerSecond, errorsPerSecond, gaveUpPerSecond, inFlight }
+      return [[name, { ...rates, ...(failing && { failing }) }] as const]
+    })
+    return Object.fromEntries(entries)
+  }
+
+  info(): TrafficInfo {
+    const present = this.#present
+    const intervals = [...this.#intervals, present]
+    const series = (kind: keyof Interval, names: Iterable<string>): [string, TrafficSeries][] =>
+      [...names].flatMap((name) => {
+        const points = intervals.map((each) => each[kind].get(name) ?? IDLE)
+        return points.some((point) => point !== IDLE) ? [[name, seriesOf(points)]] : []
+      })
+    const targets = series('targets', present.sum.targets.keys())
+    const requestsOf = ([, each]: [string, TrafficSeries]): number => sum(each.requestsPerSecond)
+    if (targets.length > TARGETS_MAX) targets.sort((a, b) => requestsOf(b) - requestsOf(a))
     return {
-      routes: all(sum.routes, routeCounts),
-      targets: all(sum.targets, (row) => countsOf(targetRates(row))),
-      recent: this.#series(this.#routes, sum.routes, routeRates, 1).map(([name]) => name),
-      latest: all(sum.routes, (row, name) =>
+      all: series('routes', [ALL])[0]?.[1] ?? seriesOf([]),
+      routes: Object.fromEntries(series('routes', present.sum.routes.keys())),
+      targets: Object.fromEntries(targets.slice(0, TARGETS_MAX)),
+    }
+  }
+
+  counts(): TrafficCounts {
+    const { routes, targets } = this.#shards.traffic().byName()
+    const all = (rows: Rows, read: (row: Float64Array, name: string) => Counts) =>
+      Object.fromEntries(Array.from(rows, ([name, row]) => [name, read(row, name)]))
+    const used = [...this.#intervals, this.#present].flatMap((each) => [...each.routes.keys()])
+    return {
+      routes: all(routes, routeCounts),
+      targets: all(targets, (row, name) => countsOf(targetRates(row, name))),
+      recent: [...new Set(used.map(nameOfRow))].filter((name) => routes.has(name)),
+      latest: all(routes, (row, name) =>
         countedSince(this.#marks.get(name)?.older, routeCounts(row)),
       ),
     }
   }
 
-  /** The 99th percentile of a target in the last interval in which it had responses. */
-  p99MsOf(target: string, sum: TrafficSum): number | undefined {
-    const row = sum.targets.get(target)
-    if (row === undefined) return undefined
-    const { before = NOTHING, values = NO_VALUES } = this.#targets.get(target) ?? {}
-    const ms = [...values, ...pointOf(targetRates(row), before, 1)].findLast(
-      (value, i) => i % FIELDS === 2 && value > 0,
-    )
-    return ms && rounded(ms)
+  /** Undefined: the target has had no response in the last seconds. */
+  p99MsOf(target: string): number | undefined {
+    return this.#present.targets.get(target)?.[3] || undefined
   }
 
-  /** Sorted by requests, most first. `seconds`: length of the current interval; undefined to leave it out. */
-  #series(
-    known: ReadonlyMap<string, Series>,
-    rows: ReadonlyMap<string, Float64Array>,
-    read: Read,
-    seconds: number | undefined,
-  ): [string, TrafficSeries][] {
-    const found: { name: string; series: TrafficSeries; requests: number }[] = []
-    for (const [name, row] of rows) {
-      const { before = NOTHING, values = NO_VALUES } = known.get(name) ?? {}
-      const all = [...values.subarray(-FIELDS * this.#count || values.length)]
-      if (seconds !== undefined) all.push(...pointOf(read(row), before, seconds))
-      const of = (field: number): number[] => all.filter((_, i) => i % FIELDS === field)
-      const requestsPerSecond = of(0).map(rounded)
-      const requests = requestsPerSecond.reduce((a, b) => a + b, 0)
-      if (requests === 0) continue
-      const errorsPerSecond = of(1).map(rounded)
-      const p99Ms = of(2).map((ms) => (ms === 0 ? null : rounded(ms)))
-      found.push({ name, series: { requestsPerSecond, errorsPerSecond, p99Ms }, requests })
+  /** The requests that have matched no route since the start. */
+  get unrouted(): number {
+    const row = this.#present.sum.routes.get(UNROUTED)
+    return row ? routeRates(row).requests : 0
+  }
+
+  get #present(): Reading & Interval {
+    const { countedMs } = this.#shards
+    if (this.#known?.countedMs === countedMs) return this.#known
+    const now = { sum: this.#shards.traffic(), countedMs }
+    this.#known = { ...now, ...between(this.#readingBefore(PRESENT_READINGS), now) }
+    return this.#known
+  }
+
+  #readingBefore(count: number): Reading {
+    return this.#readings.at(-count) ?? this.#readings[0]!
+  }
+
+  #failing(name: string, row: Float64Array): RouteTraffic['failing'] {
+    if (row[ROUTE['5xx']]! + row[ROUTE.targetAborts]! + row[ROUTE.gaveUp]! < FAILED_MIN) return
+    for (let count = PRESENT_READINGS; ; count++) {
+      const start = this.#readingBefore(count)
+      const { requests, errors, gaveUp } = routeRates(gained(row, start.sum.routes.get(name)))
+      if (requests < JUDGED_MIN && count < this.#readings.length) continue
+      const failed = errors + gaveUp
+      if (failed < FAILED_MIN || failed <= requests / 2) return
+      const withinMs = Math.round(this.#present.countedMs - start.countedMs)
+      return { requests, errors, gaveUp, withinMs }
     }
-    found.sort((a, b) => b.requests - a.requests)
-    return found.map(({ name, series }) => [name, series])
   }
 }
 
-const NO_VALUES = new Float32Array(FIELDS * INTERVALS)
-const EMPTY: TrafficSeries = { requestsPerSecond: [], errorsPerSecond: [], p99Ms: [] }
-
-/** Adds an interval to each series. Those of removed routes and targets are dropped. */
-function add(
-  into: Map<string, Series>,
-  rows: ReadonlyMap<string, Float64Array>,
-  read: Read,
-  seconds: number,
-): void {
-  for (const name of into.keys()) if (!rows.has(name)) into.delete(name)
-  for (const [name, row] of rows) {
-    const now = read(row)
-    const series = into.get(name) ?? { before: NOTHING, values: NO_VALUES.slice() }
-    series.values.copyWithin(0, FIELDS)
-    series.values.set(pointOf(now, series.before, seconds), FIELDS * (INTERVALS - 1))
-    series.before = now
-    into.set(name, series)
+function between(start: Reading, end: Reading): Interval {
+  const seconds = Math.max(1, (end.countedMs - start.countedMs) / 1_000)
+  const gains = (kind: keyof Interval): Map<string, Float64Array> =>
+    new Map(
+      Array.from(end.sum[kind], ([name, row]) => [name, gained(row, start.sum[kind].get(name))]),
+    )
+  const points = (
+    rows: Rows,
+    read: (row: Float64Array, name: string) => Rates,
+  ): Map<string, Point> => {
+    const found = new Map<string, Point>()
+    for (const [name, row] of rows) {
+      const { requests, errors, gaveUp, buckets } = read(row, name)
+      const p99Ms = rounded(quantile(buckets, 0.99))
+      const rate = (count: number): number => rounded(count / seconds)
+      if (requests + errors + gaveUp + p99Ms > 0)
+        found.set(name, [rate(requests), rate(errors), rate(gaveUp), p99Ms])
+    }
+    return found
   }
+  return {
+    routes: points(withAll(gains('routes')), routeRates),
+    targets: points(gains('targets'), targetRates),
+  }
+}
+
+/** What the counters of a row have gained. They restart at 0 when a route was removed and added again. */
+function gained(row: Float64Array, before: Float64Array | undefined): Float64Array {
+  // The last value is the sum of a histogram.
+  if (before === undefined || row.at(-1)! < before.at(-1)!) return row
+  const gains = row.slice()
+  for (let i = 0; i < gains.length; i++) gains[i] = Math.max(0, gains[i]! - before[i]!)
+  return gains
+}
+
+function seriesOf(points: readonly Point[]): TrafficSeries {
+  return {
+    requestsPerSecond: points.map((point) => point[0]),
+    errorsPerSecond: points.map((point) => point[1]),
+    gaveUpPerSecond: points.map((point) => point[2]),
+    p99Ms: points.map((point) => point[3] || null),
+  }
+}
+
+function sum(values: Iterable<number>): number {
+  let total = 0
+  for (const value of values) total += value
+  return total
 }
 
 function countsOf({ requests, errors, buckets }: Rates): Counts {
   const slow = buckets.subarray(BOUNDS_MS.findIndex((ms) => ms >= SLOW_MS) + 1)
-  return { requests, errors, slow: slow.reduce((a, b) => a + b, 0) }
+  return { requests, errors, slow: sum(slow) }
 }
 
 function routeCounts(row: Float64Array): Counts {
   return { ...countsOf(routeRates(row)), abandoned: row[ROUTE.clientAborts]! }
 }
 
-function pointOf(now: Rates, before: Rates, seconds: number): [number, number, number] {
-  // Counters restart at 0 when a route was removed and added again.
-  const from = now.requests < before.requests ? NOTHING : before
-  const buckets = now.buckets.map((count, i) => Math.max(0, count - from.buckets[i]!))
-  const errors = Math.max(0, now.errors - from.errors)
-  return [(now.requests - from.requests) / seconds, errors / seconds, quantile(buckets, 0.99)]
-}
-
 function routeRates(row: Float64Array): Rates {
   const aborted = row[ROUTE.targetAborts]!
-  const answered = row.subarray(ROUTE['1xx'], ROUTE['5xx'] + 1).reduce((a, b) => a + b, 0)
+  const answered = sum(row.subarray(ROUTE['1xx'], ROUTE['5xx'] + 1))
   return {
     requests: answered + aborted + row[ROUTE.clientAborts]!,
     errors: row[ROUTE['5xx']]! + aborted,
-    buckets: histogramOf(row, ROUTE.duration).counts.slice(),
+    gaveUp: row[ROUTE.gaveUp]!,
+    buckets: histogramOf(row, ROUTE.duration).counts,
   }
 }
 
-function targetRates(row: Float64Array): Rates {
-  const { counts } = histogramOf(row, TARGET.responseTime)
+function targetRates(row: Float64Array, name: string): Rates {
+  const isRaw = name.startsWith('tcp://')
   return {
     requests: row[TARGET.attempts]!,
     errors: row[TARGET['5xx']]! + row[TARGET.connectErrors]! + row[TARGET.responseErrors]!,
+    gaveUp: row[TARGET.gaveUp]!,
     // The server of a TCP listener has no responses, so its time to connect counts.
-    buckets: (counts.some((count) => count > 0)
-      ? counts
-      : histogramOf(row, TARGET.connectTime).counts
-    ).slice(),
+    buckets: isRaw
+      ? histogramOf(row, TARGET.connectTime).counts
+      : histogramOf(row, TARGET.responseTime).counts,
   }
 }
 
 /** Adds the row `ALL`, which has the sums of all routes. */
-function withAll(routes: ReadonlyMap<string, Float64Array>): ReadonlyMap<string, Float64Array> {
+function withAll(routes: Rows): Rows {
   const [first, ...others] = routes.values()
   if (first === undefined) return routes
   const all = first.slice()
@@ -209,7 +272,7 @@ function withAll(routes: ReadonlyMap<string, Float64Array>): ReadonlyMap<string,
 
 /** Interpolates within the bucket, as Prometheus does. 0: there were no responses. */
 export function quantile(buckets: Float64Array, part: number): number {
-  const count = buckets.reduce((a, b) => a + b, 0)
+  const count = sum(buckets)
   let left = part * count
   if (count === 0) return 0
   for (const [i, bound] of BOUNDS_MS.entries()) {

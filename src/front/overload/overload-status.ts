@@ -5,9 +5,7 @@ import type { LatencyTargetInfo } from '../../wire/rpc.ts'
 import { histogramOf, ROUTE, ROUTES, type TrafficSum } from '../metrics/metrics.ts'
 import type { FrontGates } from './front-gates.ts'
 
-/** With a record every 15 s, the status covers about a minute. */
-const RECORDS = 4
-/** A target is suggested when so many clients have left, and this share of all. */
+/** A target is suggested when so many clients have given up, and this share of all. With most of them, the route fails. */
 const LEFT_MIN = 20
 const LEFT_SHARE_MIN = 0.1
 
@@ -16,51 +14,46 @@ export interface OverloadReport {
   readonly notes: string[]
 }
 
-export class OverloadStatus {
-  #records: TrafficSum['routes'][] = [new Map()]
-
-  record({ routes }: TrafficSum): void {
-    this.#records = [...this.#records.slice(-RECORDS), routes]
-  }
-
-  report(routes: Config['routes'], sum: TrafficSum, gates: FrontGates): OverloadReport {
-    const latencyTargets: LatencyTargetInfo[] = []
-    const notes: string[] = []
-    const served = routes.filter(
-      (route) => 'upstreams' in route || 'task' in route || 'worker' in route,
-    )
-    for (const [route, own] of Map.groupBy(served, nameOfRoute)) {
-      const targetMs = own.find((each) => each.latencyTargetMs !== undefined)?.latencyTargetMs
-      const row = sum.routes.get(route) ?? new Float64Array(ROUTES.length)
-      const before = this.#records[0]!.get(route)
-      const recent = row.map((value, i) => Math.max(0, value - (before?.[i] ?? 0)))
-      const left = recent[ROUTE.leftWaiting]!
-      if (targetMs !== undefined)
-        latencyTargets.push({ route, targetMs, ...learnedOf(row, recent) })
-      const refusals = targetMs === undefined ? undefined : gates.refusalsOf(route)
-      if (refusals !== undefined) notes.push(`route ${route} is overloaded: ${refusals}`)
-      if (targetMs !== undefined && row[ROUTE.tooSlow]! > 0) {
-        notes.push(
-          `route ${route}: the latency target of ${targetMs} ms cannot be met, because responses take longer even without a queue; raise latencyTargetMs, or make the servers faster`,
-        )
-      }
-      const hasUpstreams = own.some((each) => 'upstreams' in each)
-      if (targetMs !== undefined && hasUpstreams && gates.isMostlyLate(route, targetMs)) {
-        notes.push(
-          `route ${route}: most responses have missed the latency target of ${targetMs} ms for some time; if the servers are full, set their \`capacity\` to the requests that each serves at once, divided by the number of fronts`,
-        )
-      }
-      if (
-        targetMs === undefined &&
-        left >= Math.max(LEFT_MIN, LEFT_SHARE_MIN * countOf(recent, ROUTE.duration))
-      ) {
-        notes.push(
-          `route ${route}: ${left} clients left in the last minute while they waited for a response; if the route is overloaded, set latencyTargetMs to the time that its clients are willing to wait`,
-        )
-      }
+/** `minuteAgo`: the rows of the routes then. */
+export function overloadReport(
+  routes: Config['routes'],
+  sum: TrafficSum,
+  minuteAgo: TrafficSum['routes'],
+  gates: FrontGates,
+): OverloadReport {
+  const latencyTargets: LatencyTargetInfo[] = []
+  const notes: string[] = []
+  const served = routes.filter(
+    (route) => 'upstreams' in route || 'task' in route || 'worker' in route,
+  )
+  for (const [route, own] of Map.groupBy(served, nameOfRoute)) {
+    const targetMs = own.find((each) => each.latencyTargetMs !== undefined)?.latencyTargetMs
+    const row = sum.routes.get(route) ?? new Float64Array(ROUTES.length)
+    const before = minuteAgo.get(route)
+    const recent = row.map((value, i) => Math.max(0, value - (before?.[i] ?? 0)))
+    const left = recent[ROUTE.gaveUp]!
+    if (targetMs !== undefined) latencyTargets.push({ route, targetMs, ...learnedOf(row, recent) })
+    const refusals = targetMs === undefined ? undefined : gates.refusalsOf(route)
+    if (refusals !== undefined) notes.push(`route ${route} is overloaded: ${refusals}`)
+    if (targetMs !== undefined && row[ROUTE.tooSlow]! > 0) {
+      notes.push(
+        `route ${route}: the latency target of ${targetMs} ms cannot be met, because responses take longer even without a queue; raise latencyTargetMs, or make the servers faster`,
+      )
     }
-    return { latencyTargets, notes }
+    const hasUpstreams = own.some((each) => 'upstreams' in each)
+    if (targetMs !== undefined && hasUpstreams && gates.isMostlyLate(route, targetMs)) {
+      notes.push(
+        `route ${route}: most responses have missed the latency target of ${targetMs} ms for some time; if the servers are full, set their \`capacity\` to the requests that each serves at once, divided by the number of fronts`,
+      )
+    }
+    const share = left / countOf(recent, ROUTE.duration)
+    if (targetMs === undefined && left >= LEFT_MIN && share >= LEFT_SHARE_MIN && share <= 0.5) {
+      notes.push(
+        `route ${route}: ${left} clients left in the last minute while they waited for a response; if the route is overloaded, set latencyTargetMs to the time that its clients are willing to wait`,
+      )
+    }
   }
+  return { latencyTargets, notes }
 }
 
 function learnedOf(

@@ -1,3 +1,4 @@
+import { rowsOfRoutes } from '../../admin/traffic-info.ts'
 import { AriesError, toAriesError } from '../../base/errors.ts'
 import { formatWorkerId, parseWorkerId, type WorkerId } from '../../base/identity.ts'
 import { limitError } from '../../base/limits.ts'
@@ -26,7 +27,7 @@ import { type WorkerBalance, WorkerPicker } from '../balance/worker.ts'
 import type { FoundContent } from '../files/file-finder.ts'
 import { FileServer, filesTarget } from '../files/file-server.ts'
 import { retriedStatusesOf } from '../forward/retries.ts'
-import { countAnswer, type Meters } from '../metrics/meters.ts'
+import { countAnswer, type Meters, type RouteMeter } from '../metrics/meters.ts'
 import type { ShardGates } from '../overload/shard-gates.ts'
 import type { HandOn, Plan, Planner } from '../plan/plan.ts'
 import { chained, phaseOf, RouteSteps } from '../plan/route-steps.ts'
@@ -120,6 +121,7 @@ interface RoutesInForce {
 export class RoutePlanner implements Planner {
   readonly #deps: PlannerDeps
   readonly #compiler: RouteCompiler
+  readonly #unrouted: RouteSteps
   #inForce: RoutesInForce
   /** Of the routes that were compiled last. */
   #knownSlots: ReadonlyMap<CompiledRoute, string> = new Map()
@@ -129,6 +131,7 @@ export class RoutePlanner implements Planner {
   constructor(deps: PlannerDeps, init: PlannerInit) {
     this.#deps = deps
     this.#compiler = new RouteCompiler(deps)
+    this.#unrouted = new RouteSteps([], deps.meters.unrouted)
     this.#inForce = this.#compile(init)
   }
 
@@ -159,8 +162,10 @@ export class RoutePlanner implements Planner {
       routes,
     }
     // The paths and hosts of one route of the file share its queue, limits and caches.
+    const rows = new Map(rowsOfRoutes(table.routes).map((row, i) => [table.routes[i], row]))
     for (const all of Map.groupBy(table.routes, positionOf).values()) {
-      const planned = this.#compileRoute(all, init, urls, folders)
+      const meter = this.#deps.meters.route(rows.get(all[0])!)
+      const planned = this.#compileRoute(all, meter, init, urls, folders)
       for (const route of all) routes.set(route, planned)
     }
     const steps = [...routes.values()].flatMap(({ byOption }) => byOption)
@@ -176,12 +181,12 @@ export class RoutePlanner implements Planner {
 
   #compileRoute(
     all: readonly CompiledRoute[],
+    meter: RouteMeter,
     { token, bodyLimits, front }: PlannerInit,
     urls: UrlTable,
     folders: FolderTerms,
   ): PlannedRoute {
     const route = all[0]!
-    const meter = this.#deps.meters.route(route.name)
     const byOption = this.#compiler.stepsOf(route, meter)
     const list = byOption.filter((step) => step !== undefined)
     const isToNode = route.kind === 'task' || route.kind === 'worker'
@@ -265,11 +270,14 @@ export class RoutePlanner implements Planner {
     const requestText = `${head.method} ${shown(head.path)}`
     const methods = table.methodsFor(head).join(', ')
     if (methods === '') {
-      return this.#fail(new AriesError('ARIES_E_NO_ROUTE', `no route matches ${requestText}`))
+      return this.#fail(
+        new AriesError('ARIES_E_NO_ROUTE', `no route matches ${requestText}`),
+        this.#unrouted,
+      )
     }
     const message = `no route matches ${requestText}; allowed methods: ${methods}`
     const error = new AriesError('ARIES_E_METHOD_NOT_ALLOWED', message)
-    return this.#fail(error, undefined, [['Allow', methods]])
+    return this.#fail(error, this.#unrouted, [['Allow', methods]])
   }
 
   // Checks.

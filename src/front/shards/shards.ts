@@ -316,6 +316,12 @@ export class Shards {
     return handles.reduce((sum, { connections }) => sum + (connections?.get(listener) ?? 0), 0)
   }
 
+  /** When the shards have counted `traffic`, on average. Rates by the time of reading would jump by a report. */
+  get countedMs(): number {
+    const times = [...this.#handles.values()].map((each) => each.reportedMs || each.startedAtMs)
+    return times.length === 0 ? performance.now() : times.reduce((a, b) => a + b) / times.length
+  }
+
   /** Traffic of the routes and targets in the current configuration. */
   traffic(): TrafficSum {
     const sum = new TrafficSum()

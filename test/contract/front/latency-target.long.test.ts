@@ -1,5 +1,6 @@
 /** What a latency target promises at any speed. The simulator and the benchmark measure how well it holds. */
 import type { ServerResponse } from 'node:http'
+import { setTimeout as sleep } from 'node:timers/promises'
 import t, { type Test } from 'tap'
 import { aries } from '../../helpers/aries.ts'
 import { ask } from '../../helpers/ask.ts'
@@ -199,11 +200,17 @@ t.test('uses a server that is slower than the target, and says so', async (t) =>
 
 t.test('suggests a target when many clients leave while they wait', async (t) => {
   let requests = 0
-  const { url } = await serve(t, () => void requests++)
+  const { url } = await serve(t, (request, response) => {
+    if (request.url === '/left') requests++
+    else response.end()
+  })
   const front = await frontOf([{ path: '/left', upstreams: [url] }])
+  for (let i = 0; i < 30; i++) await front.ask('/left?answered')
   const clients = await Promise.all(Array.from({ length: 20 }, () => dial(t, front.port)))
   for (const client of clients) client.write(get('/left'))
   await until('all wait', () => requests === 20)
+  // Their time limit.
+  await sleep(1_000)
   for (const { socket } of clients) socket.resetAndDestroy()
   await front.counts({ 'aries_front_route_left_waiting_total{route="/left"}': 20 })
   t.match((await front.status()).notes.join(), /route \/left: 20 clients left.*set latencyTargetMs/)
