@@ -9,7 +9,7 @@ const GROUPS = [
   'test/contract/front/{abandoned,access,cors,files,login-service,response-headers,routes}.test.ts',
   'test/contract/front/{client-claims,compress,connection-login,error-pages,public-urls}.long.test.ts',
   'test/contract/workers/{handles,idempotency,schemas,sockets,sql-statements,state}.test.ts',
-  'test/{addresses,admin,config,gossip,placement,sickness,watcher}/+([a-z-]).test.ts',
+  'test/{addresses,admin,config,gossip,placement,setup,sickness,watcher}/+([a-z-]).test.ts',
   'test/front/{access,balance,board,certificate,client-hello,new-workers,nodes,proxy-protocol,routes,upstream-group}.test.ts',
   'test/host/moves/+([a-z-]).test.ts',
   'test/host/{body,committer,flight-recorder,forwarder,new-workers,replies,session-log,state-reader}.test.ts',

@@ -77,6 +77,16 @@ const rows = {
     means: 'The folder already has files that `aries init` creates. Nothing was created.',
     todo: 'Name another folder: `aries init <folder>`.',
   },
+  ARIES_E_SETUP_REFUSED: {
+    status: 409,
+    means: '`aries setup` has found that it cannot set the machine up. It has changed nothing.',
+    todo: 'Do what the message says, and run the command again.',
+  },
+  ARIES_E_SETUP_FAILED: {
+    status: 500,
+    means: 'A step of `aries setup` has failed. The steps before it stay done.',
+    todo: 'Fix the cause, and run the command again. It goes on where it has stopped.',
+  },
   // Requests.
   ARIES_E_NO_ROUTE: {
     status: 404,

@@ -1,4 +1,5 @@
-import type { DatabaseSync } from 'node:sqlite'
+import { DatabaseSync } from 'node:sqlite'
+import { AriesError } from '../../../base/errors.ts'
 import { checkSchema } from '../../common.ts'
 import { ALARM_SECTION } from '../../sections.ts'
 
@@ -46,12 +47,27 @@ export const MIGRATIONS: readonly string[] = [
 /** Brings the schema up to date, within a transaction. */
 export function migrate(db: DatabaseSync): void {
   db.exec('CREATE TABLE IF NOT EXISTS aries_meta (name TEXT PRIMARY KEY, value TEXT NOT NULL)')
-  const row = db.prepare("SELECT value FROM aries_meta WHERE name = 'schema'").get()
-  const version = Number(row?.['value'] ?? 0)
-  checkSchema(version, MIGRATIONS.length)
+  const version = knownSchemaOf(db)
   if (version === MIGRATIONS.length) return
   for (const step of MIGRATIONS.slice(version)) db.exec(step)
   db.prepare("INSERT OR REPLACE INTO aries_meta VALUES ('schema', ?)").run(
     String(MIGRATIONS.length),
   )
+}
+
+/** Throws `ARIES_E_STORE_NEWER` if this version could not open the file. A node finds its other faults. */
+export function checkStoredSchema(file: string): void {
+  try {
+    using db = new DatabaseSync(file, { readOnly: true, timeout: 5_000 })
+    knownSchemaOf(db)
+  } catch (error) {
+    if (error instanceof AriesError) throw error
+  }
+}
+
+function knownSchemaOf(db: DatabaseSync): number {
+  const row = db.prepare("SELECT value FROM aries_meta WHERE name = 'schema'").get()
+  const version = Number(row?.['value'] ?? 0)
+  checkSchema(version, MIGRATIONS.length)
+  return version
 }

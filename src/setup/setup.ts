@@ -1,0 +1,203 @@
+/** The driver of `aries setup`: it gathers what `plan.ts` needs, and carries out the steps. */
+import { lookup } from 'node:dns/promises'
+import { existsSync, realpathSync, renameSync, statSync, writeFileSync } from 'node:fs'
+import { dirname, resolve } from 'node:path'
+import type { Readable } from 'node:stream'
+import { formatAddress, isWildcard } from '../base/address.ts'
+import { AriesError, toAriesError } from '../base/errors.ts'
+import { readTextSync } from '../base/text.ts'
+import { GENERATED_MAP } from '../config/project.ts'
+import { ownBuild } from '../packaging/build.ts'
+import { assembleAries, discardAssembled, installAssembled } from '../packaging/install.ts'
+import { FACTS_SCRIPT, MARK, parseFacts } from './facts.ts'
+import { type Machine, type PlannedStep, planOf } from './plan.ts'
+import {
+  addressOf,
+  destinationsOf,
+  domainsOf,
+  mapOf,
+  type Project,
+  type ProjectFile,
+  settingsOf,
+} from './project.ts'
+
+/** The part of `cli/ssh/` that set-up uses. */
+export interface Shell {
+  readonly hostName: string
+  run(
+    command: readonly string[],
+    options: { as: 'root'; input?: Readable; onLine?: (line: string) => void },
+  ): Promise<{ code: number; stdout: string; stderr: string }>
+}
+
+export interface Request {
+  readonly configFile: string
+  /** Empty: those that the project names. */
+  readonly destinations: readonly string[]
+  readonly domains: readonly string[]
+  readonly mayGoBack: boolean
+  readonly isDryRun: boolean
+  readonly connect: (destination: string) => Promise<Shell>
+  readonly onProgress: (words: string) => void
+}
+
+export interface Report {
+  readonly cluster: string
+  readonly machines: readonly { destination: string; system: string; arch: string }[]
+  readonly warnings: readonly string[]
+  /** Those that were done, or in a dry run would be. */
+  readonly steps: readonly Pick<PlannedStep, 'name' | 'title' | 'machine'>[]
+  /** Where the site serves after a push. */
+  readonly urls: readonly string[]
+  readonly hasRelease: boolean
+}
+
+const WAITING = 'waiting for another run of set-up, which is still at work there'
+/** A step goes on when its connection is lost, so the next run has to wait for it. */
+const LOCK = `if [ -d ${MARK} ]; then exec 8<${MARK}; flock -n 8 || { echo '${WAITING}'; flock -w 900 8; } || { echo 'another run has held the lock on ${MARK} for 15 minutes' >&2; exit 1; }; fi`
+
+export async function setUp(request: Request): Promise<Report> {
+  const { domains, mayGoBack, onProgress } = request
+  const project = readProject(request.configFile)
+  const settings = settingsOf(project.config)
+  const named = destinationsOf(settings)
+  const destinations = request.destinations.length > 0 ? [...new Set(request.destinations)] : named
+  if (destinations.length === 0)
+    throw new AriesError('ARIES_E_USAGE', 'name the machine, as in `aries setup root@203.0.113.5`')
+
+  const shells = new Map<string, Shell>()
+  const namedHosts = await Promise.all(
+    named.map(async (each) => (await request.connect(each)).hostName),
+  )
+  const machines: Machine[] = []
+  // One at a time, because `ssh` may ask questions.
+  for (const destination of destinations) {
+    onProgress(`checking ${destination}`)
+    const shell = await request.connect(destination)
+    shells.set(destination, shell)
+    const askedMs = Date.now()
+    const output = await runScript(shell, FACTS_SCRIPT, {
+      onLine: (line) => line === WAITING && onProgress(line),
+    })
+    const facts = parseFacts(output, askedMs, Date.now())
+    const { hostName } = shell
+    // Another port of that host may lead to another machine, so a bare one must have the very name.
+    const isNamed = facts.cluster ? namedHosts.includes(hostName) : named.includes(destination)
+    machines.push({ destination, facts, isNamed, addresses: await addressesOf(hostName) })
+  }
+  const lookups = [...domainsOf(settings), ...domains].map(
+    async (name) => [name, await addressesOf(name)] as const,
+  )
+  const dns = new Map(await Promise.all(lookups))
+  const plan = planOf({ project, machines, build: await ownBuild(), domains, dns, mayGoBack })
+  if (plan.refusals.length > 0)
+    throw new AriesError(
+      'ARIES_E_SETUP_REFUSED',
+      ['nothing was changed', ...plan.refusals].join('\n  '),
+    )
+
+  for (const [i, step] of request.isDryRun ? [] : plan.steps.entries()) {
+    onProgress(
+      `[${i + 1}/${plan.steps.length}] ${step.machine ? `${step.machine}: ` : ''}${step.title}`,
+    )
+    try {
+      await carryOut(step, shells.get(step.machine ?? '')!, (words) => onProgress(`      ${words}`))
+    } catch (thrown) {
+      throw new AriesError(
+        'ARIES_E_SETUP_FAILED',
+        `could not ${step.title}: ${toAriesError(thrown).message}`,
+      )
+    }
+  }
+  return {
+    cluster: mapOf(plan.project.map).cluster,
+    machines: machines.map(({ destination, facts: { system, arch } }) => ({
+      destination,
+      system,
+      arch,
+    })),
+    warnings: plan.warnings,
+    steps: plan.steps.map(({ name, title, machine }) => ({
+      name,
+      title,
+      ...(machine && { machine }),
+    })),
+    urls: urlsOf(plan.project.config, shells.get(destinations[0]!)!.hostName),
+    hasRelease: machines.some(({ facts }) => facts.hasRelease),
+  }
+}
+
+function readProject(file: string): Project {
+  const config = { file, text: readTextSync(file) }
+  const mapFile = resolve(dirname(file), String(settingsOf(config).map ?? 'cluster.yaml'))
+  // Set-up cuts the generated file to one node, and so writes it.
+  return {
+    config,
+    map: { file: mapFile, text: existsSync(mapFile) ? readTextSync(mapFile) : GENERATED_MAP },
+  }
+}
+
+async function addressesOf(name: string): Promise<string[]> {
+  return (await lookup(name, { all: true }).catch(() => [])).map(({ address }) => address)
+}
+
+function urlsOf(config: ProjectFile, host: string): string[] {
+  const settings = settingsOf(config)
+  const plain = (settings.listeners ?? []).flatMap((each) => {
+    const address = each.http !== undefined && each.tls === undefined && addressOf(each)
+    return address && isWildcard(address.host)
+      ? [`http://${formatAddress(host, address.port)}`]
+      : []
+  })
+  return [...domainsOf(settings).map((domain) => `https://${domain}`), ...plain].map(
+    (url) => new URL(url).href,
+  )
+}
+
+async function carryOut(
+  step: PlannedStep,
+  shell: Shell,
+  onLine: (line: string) => void,
+): Promise<void> {
+  if ('write' in step) replaceFile(step.write)
+  else if ('script' in step) await runScript(shell, step.script, { args: step.args, onLine })
+  else {
+    const root = (script: string, input?: Readable) =>
+      runScript(shell, script, input ? { input } : {})
+    await assembleAries(root, step.install, onLine)
+    if (step.check !== undefined) {
+      await root(step.check).catch(async ({ message }: Error) => {
+        await discardAssembled(root)
+        throw new Error(
+          `it would not start on this machine, so the installed Aries stays:\n${message}`,
+        )
+      })
+    }
+    onLine('installing the package, as soon as apt is free')
+    await installAssembled(root)
+  }
+}
+
+async function runScript(
+  shell: Shell,
+  script: string,
+  {
+    args = [],
+    ...options
+  }: { args?: readonly string[]; input?: Readable; onLine?: (line: string) => void },
+): Promise<string> {
+  const whole = `set -e; umask 022; export LC_ALL=C PATH=/usr/sbin:/usr/bin:/sbin:/bin\n${LOCK}\n${script}`
+  const { code, stdout, stderr } = await shell.run(['sh', '-c', whole, 'sh', ...args], {
+    as: 'root',
+    ...options,
+  })
+  if (code === 0) return stdout
+  throw new AriesError('ARIES_E_SETUP_FAILED', stderr.trim() || `its script has ended with ${code}`)
+}
+
+function replaceFile({ file, text }: ProjectFile): void {
+  const target = existsSync(file) ? realpathSync(file) : file
+  const mode = statSync(target, { throwIfNoEntry: false })?.mode ?? 0o644
+  writeFileSync(`${target}.new`, text, { mode, flush: true })
+  renameSync(`${target}.new`, target)
+}
