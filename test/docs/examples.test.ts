@@ -32,7 +32,9 @@ const OWN_FILES = {
   }),
 }
 
-for (const page of globSync(['README.md', 'docs/guides/*.md'], { cwd: GUIDES_ROOT })) {
+const PAGES = ['README.md', 'docs/guides/*.md', 'docs/reference/*setup.md']
+
+for (const page of globSync(PAGES, { cwd: GUIDES_ROOT })) {
   const path = join(GUIDES_ROOT, page)
   t.test(`${page} has valid configurations`, async (t) => {
     const folder = writeFiles(t.testdir({}), { ...PROJECT_FILES, ...OWN_FILES })
