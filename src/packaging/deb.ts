@@ -46,6 +46,8 @@ export async function writeDebFiles(platform: Architecture, work: string): Promi
   await writePayload(join(root, PAYLOAD), platform, work)
   write('usr/bin/aries', own('aries'), 0o755)
   for (const [name, text] of Object.entries(units())) write(`lib/systemd/system/${name}`, text)
+  for (const name of ['aries-backup.service', 'aries-backup.timer'])
+    write(`lib/systemd/system/${name}`, own(name))
   for (const [path, source] of Object.entries(CONFFILES)) write(path, read(ROOT, source))
   for (const [shell, path] of Object.entries(COMPLETIONS)) {
     write(path, `${await completion(shell)}\n`)

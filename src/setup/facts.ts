@@ -30,6 +30,8 @@ export interface Facts {
   readonly hasData: boolean
   readonly hasRelease: boolean
   readonly acceptsPushes: boolean
+  /** The time of the backup that it has got, or the state of a restore that was cut off. */
+  readonly restored: string | undefined
   /** The text of its cluster file. */
   readonly map: string
   readonly units: readonly Unit[]
@@ -79,6 +81,7 @@ echo "installed $(${BUILD_QUERY})"
 [ -d /var/lib/aries/releases ] && echo data
 ls /var/lib/aries/releases/*.current >/dev/null && echo release
 grep -q '^releases:' /etc/aries/aries.yaml && echo pushes
+[ -s ${MARK}/restored ] && echo "restored $(cat ${MARK}/restored)"
 echo "map $(base64 -w 0 /etc/aries/cluster.yaml)"
 for file in ${MARK}/aries-*.json; do
   unit=$(basename "$file" .json)
@@ -110,6 +113,7 @@ export function parseFacts(output: string, askedMs: number, answeredMs: number):
     hasData: has('data'),
     hasRelease: has('release'),
     acceptsPushes: has('pushes'),
+    restored: one('restored'),
     map: Buffer.from(one('map') ?? '', 'base64').toString(),
     units: all('unit').map(([name, active, enabled, ...build]) => ({
       name: name!,

@@ -16,6 +16,7 @@ import {
   type Settings,
   settingsOf,
 } from './project.ts'
+import * as restore from './restore.ts'
 import * as steps from './steps.ts'
 
 export interface Machine {
@@ -38,6 +39,8 @@ export interface Situation {
   /** The addresses of all domains of the project. */
   readonly dns: ReadonlyMap<string, readonly string[]>
   readonly mayGoBack: boolean
+  /** The one to restore. */
+  readonly backup?: restore.Backup | undefined
 }
 
 /** `machine` is absent for a step in the project. */
@@ -53,7 +56,7 @@ export interface Plan {
 }
 
 export function planOf(situation: Situation): Plan {
-  const { project: before, machines, domains, dns } = situation
+  const { project: before, machines, domains, dns, backup, build } = situation
   const refused = (refusals: string[]): Plan => ({
     refusals,
     warnings: [],
@@ -69,7 +72,9 @@ export function planOf(situation: Situation): Plan {
   const unfit = [
     ...ofEach(
       ({ facts, isNamed }) =>
-        checks.systemRefusal(facts) ?? checks.ownerRefusal(facts, cluster, isNamed),
+        checks.systemRefusal(facts) ??
+        checks.ownerRefusal(facts, cluster, isNamed) ??
+        restore.restoreRefusal(facts, backup, cluster, build),
     ),
     ...projectRefusals(situation),
   ]
@@ -89,7 +94,10 @@ export function planOf(situation: Situation): Plan {
   return {
     refusals,
     warnings: [
-      ...ofEach(({ facts }) => checks.machineWarnings(facts)),
+      ...ofEach(({ facts }) => [
+        ...checks.machineWarnings(facts),
+        ...restore.restoreWarnings(facts, backup),
+      ]),
       ...domainsOf(settingsOf(project.config)).flatMap((domain) =>
         checks.domainWarnings(domain, dns.get(domain) ?? [], own),
       ),
@@ -100,7 +108,7 @@ export function planOf(situation: Situation): Plan {
         .filter((name) => project[name].text !== before[name].text)
         .map((name) => writeStep(project, name)),
       ...machines.flatMap(({ destination, facts }) =>
-        machineSteps(facts, project, situation.build).map((step) => ({
+        machineSteps(facts, project, situation).map((step) => ({
           ...step,
           machine: destination,
         })),
@@ -114,7 +122,7 @@ function writeStep(project: Project, name: keyof Project): steps.Step {
   return { name: 'project', title: `write ${formatFile(project[name].file)}`, write: project[name] }
 }
 
-function projectRefusals({ project, machines }: Situation): string[] {
+function projectRefusals({ project, machines, backup }: Situation): string[] {
   const [config, map] = [project.config, project.map].map(({ file }) => formatFile(file))
   const named = destinationsOf(settingsOf(project.config))
   const { nodes, fronts } = mapOf(project.map)
@@ -122,7 +130,7 @@ function projectRefusals({ project, machines }: Situation): string[] {
     ({ host, bind = host, adminHost = host }) => ![host, bind, adminHost].every(isLoopback),
   )
   if (machines.length > 1) return ['set-up makes a cluster of one machine; name only one']
-  if (named.length > 0 && !machines[0]!.isNamed)
+  if (named.length > 0 && !machines[0]!.isNamed && !backup)
     return [
       `${config} names ${named.join(' and ')} as the machine of this project; if ${machines[0]!.destination} is that machine, or replaces it, write it into \`ssh\` there`,
     ]
@@ -158,7 +166,9 @@ function portsOf({ listeners }: Settings, { fronts, nodes }: ClusterMap): checks
 const isSame = (own: Build, other: Build | undefined): boolean =>
   other !== undefined && compareBuilds(own, other) === 'same'
 
-function machineSteps(facts: Facts, project: Project, build: Build): steps.Step[] {
+function machineSteps(found: Facts, project: Project, { build, backup }: Situation): steps.Step[] {
+  const restores = restore.mustRestore(found, backup)
+  const facts = restores ? restore.afterRestore(found) : found
   const { cluster, nodes, fronts } = mapOf(project.map)
   const { hasRelease } = facts
   // From the first release on, pushes bring the cluster file.
@@ -182,8 +192,9 @@ function machineSteps(facts: Facts, project: Project, build: Build): steps.Step[
       steps.installStep(
         build,
         checks.ARCHITECTURES[facts.arch]!,
-        hasRelease && facts.acceptsPushes,
+        hasRelease && facts.acceptsPushes && !restores,
       ),
+    restores && restore.restoreStep(backup, found),
     !facts.hasKey && steps.keyStep(),
     !facts.acceptsPushes && steps.configStep(),
     needsMap && steps.mapStep(project.map.text, waiting),

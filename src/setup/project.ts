@@ -72,7 +72,7 @@ function isPublic(listener: WrittenListener): boolean {
 }
 
 export interface Edits {
-  /** Set if the files name no machine yet. */
+  /** Set if the files name no machine yet, or the one whose backup is restored. */
   readonly destination: string | undefined
   /** The cluster does not exist yet, so the files may still be those for this computer. */
   readonly isNew: boolean
@@ -111,11 +111,14 @@ export function edited({ config, map }: Project, edits: Edits): Project {
   const redirect = `{ path: /*, scheme: http, host: [${plain.join(', ')}], redirect: 'https://{host}/*' }`
   if (plain.length > 0) yaml.add(['routes'], redirect, 'first')
   const { destination } = edits
-  if (destination !== undefined)
-    yaml.add(
-      [],
-      `ssh: ${/^[a-z][\w-]*@[\w.-]+$/.test(destination) ? destination : JSON.stringify(destination)}`,
-    )
+  if (destination !== undefined) {
+    const text = /^[a-z][\w-]*@[\w.-]+$/.test(destination)
+      ? destination
+      : JSON.stringify(destination)
+    const { ssh } = settings()
+    if (ssh === undefined) yaml.add([], `ssh: ${text}`)
+    else yaml.replace(Array.isArray(ssh) ? ['ssh', 0] : ['ssh'], text)
+  }
   return { config: { ...config, text: yaml.text }, map: edits.isNew ? forOneMachine(map) : map }
 }
 

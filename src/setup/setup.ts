@@ -20,6 +20,7 @@ import {
   type ProjectFile,
   settingsOf,
 } from './project.ts'
+import type { Backup } from './restore.ts'
 
 /** The part of `cli/ssh/` that set-up uses. */
 export interface Shell {
@@ -37,6 +38,8 @@ export interface Request {
   readonly domains: readonly string[]
   readonly mayGoBack: boolean
   readonly isDryRun: boolean
+  /** The one to restore. `unlock` checks its passphrase, and resolves with the input of its step. */
+  readonly backup?: (Backup & { unlock(): Promise<Readable> }) | undefined
   readonly connect: (destination: string) => Promise<Shell>
   readonly onProgress: (words: string) => void
 }
@@ -57,7 +60,7 @@ const WAITING = 'waiting for another run of set-up, which is still at work there
 const LOCK = `if [ -d ${MARK} ]; then exec 8<${MARK}; flock -n 8 || { echo '${WAITING}'; flock -w 900 8; } || { echo 'another run has held the lock on ${MARK} for 15 minutes' >&2; exit 1; }; fi`
 
 export async function setUp(request: Request): Promise<Report> {
-  const { domains, mayGoBack, onProgress } = request
+  const { domains, mayGoBack, backup, onProgress } = request
   const project = readProject(request.configFile)
   const settings = settingsOf(project.config)
   const named = destinationsOf(settings)
@@ -89,19 +92,36 @@ export async function setUp(request: Request): Promise<Report> {
     async (name) => [name, await addressesOf(name)] as const,
   )
   const dns = new Map(await Promise.all(lookups))
-  const plan = planOf({ project, machines, build: await ownBuild(), domains, dns, mayGoBack })
+  const plan = planOf({
+    project,
+    machines,
+    build: await ownBuild(),
+    domains,
+    dns,
+    mayGoBack,
+    backup,
+  })
   if (plan.refusals.length > 0)
     throw new AriesError(
       'ARIES_E_SETUP_REFUSED',
       ['nothing was changed', ...plan.refusals].join('\n  '),
     )
 
+  const restores = !request.isDryRun && plan.steps.some(({ name }) => name === 'restore')
+  const unlocked = restores ? await backup!.unlock() : undefined
+
   for (const [i, step] of request.isDryRun ? [] : plan.steps.entries()) {
     onProgress(
       `[${i + 1}/${plan.steps.length}] ${step.machine ? `${step.machine}: ` : ''}${step.title}`,
     )
     try {
-      await carryOut(step, shells.get(step.machine ?? '')!, (words) => onProgress(`      ${words}`))
+      const input = step.name === 'restore' ? unlocked : undefined
+      await carryOut(
+        step,
+        shells.get(step.machine ?? '')!,
+        (words) => onProgress(`      ${words}`),
+        input,
+      )
     } catch (thrown) {
       throw new AriesError(
         'ARIES_E_SETUP_FAILED',
@@ -123,7 +143,7 @@ export async function setUp(request: Request): Promise<Report> {
       ...(machine && { machine }),
     })),
     urls: urlsOf(plan.project.config, shells.get(destinations[0]!)!.hostName),
-    hasRelease: machines.some(({ facts }) => facts.hasRelease),
+    hasRelease: backup !== undefined || machines.some(({ facts }) => facts.hasRelease),
   }
 }
 
@@ -158,9 +178,11 @@ async function carryOut(
   step: PlannedStep,
   shell: Shell,
   onLine: (line: string) => void,
+  input?: Readable,
 ): Promise<void> {
   if ('write' in step) replaceFile(step.write)
-  else if ('script' in step) await runScript(shell, step.script, { args: step.args, onLine })
+  else if ('script' in step)
+    await runScript(shell, step.script, { args: step.args, onLine, ...(input && { input }) })
   else {
     const root = (script: string, input?: Readable) =>
       runScript(shell, script, input ? { input } : {})

@@ -16,7 +16,7 @@ export type Step = { readonly name: string; readonly title: string } & (
 const START_TIMEOUT_S = 120
 
 /** `put FILE TEXT`: even after a power cut, the file is the old or the new one. */
-const PUT = `put() { printf %s "$2" > "$1.new"; chmod 644 "$1.new"; sync "$1.new"; mv "$1.new" "$1"; sync "$(dirname "$1")"; }`
+export const PUT = `put() { printf %s "$2" > "$1.new"; chmod 644 "$1.new"; sync "$1.new"; mv "$1.new" "$1"; sync "$(dirname "$1")"; }`
 
 const MACHINE_CONFIG = `# Written by \`aries setup\`. The settings of the site come with each \`aries push\`.
 keyFile: ${KEY_FILE}
@@ -74,11 +74,12 @@ put /etc/aries/cluster.yaml "$text"`,
 
 export const startStep = (units: readonly string[], build: Build): Step => ({
   name: 'start',
-  title: `start ${names(units)}, now and at each boot`,
+  title: `start ${names(units)}, now and at each boot, with a daily backup`,
   script: `${PUT}; build=$1; shift
 for unit; do
   case $(systemctl is-active "$unit") in active | reloading) ;; *) systemctl stop "$unit"; put "${MARK}/$unit.json" "$build" ;; esac
 done
+[ "$(systemctl is-enabled aries-backup.timer)" = masked ] || systemctl enable --quiet --now aries-backup.timer
 systemctl enable --quiet "$@"; sync -f /etc
 timeout ${START_TIMEOUT_S} systemctl start "$@" && exit
 for unit; do systemctl is-active --quiet "$unit" || journalctl --no-pager --output cat --lines 15 --unit "$unit" >&2; done

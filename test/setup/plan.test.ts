@@ -134,3 +134,25 @@ for (const [name, [before, after]] of Object.entries(FILES)) {
     t.same(edited(once, { ...EDITS, destination: undefined }), once)
   })
 }
+
+t.test('a backup is restored once, and never over a site', async (t) => {
+  const backup = { cluster: 'dev', version: '0.9.0', arch: 'x64', takenAt: '2027-02-03T04:05:06Z' }
+  const begun = { ...READY, restored: 'begun', units: [] }
+  t.equal(plan(BARE, { backup }).names, 'mark install restore cluster-file start')
+  t.equal(plan({ ...READY, hasRelease: false }, { backup }).names, 'restore start')
+  t.equal(plan(begun, { backup }).names, 'restore start')
+  t.equal(plan({ ...begun, restored: backup.takenAt }, { backup }).names, 'start')
+  t.equal(plan({ ...READY, restored: backup.takenAt }, { backup }).names, '')
+  t.match(plan(begun).refusals, [/with --restore again/])
+  t.match(plan(READY, { backup }).refusals, [/data would be lost/])
+  t.match(plan({ ...READY, restored: '2026' }, { backup }).refusals, [/data would be lost/])
+  t.match(plan(BARE, { backup: { ...backup, cluster: 'blog' } }).refusals, [/cluster blog/])
+  t.match(plan(BARE, { backup: { ...backup, version: '0.11.0' } }).refusals, [/update the Aries/])
+
+  const machines = [{ destination: 'root@b', isNamed: false, addresses: [], facts: BARE }]
+  t.equal(
+    plan(BARE, { backup, machines }).project.config.text,
+    project.config.text.replace('root@a', 'root@b'),
+    'the project names the new machine',
+  )
+})

@@ -37,7 +37,7 @@ import type { Offer } from '../shared/steps.ts'
 import type { Summary } from './disk.ts'
 import { resultOf, startProcess } from './own-process.ts'
 
-const RECORD_ENDING = '.member.json'
+export const RECORD_ENDING = '.member.json'
 const BOOT_ID_FILE = '/proc/sys/kernel/random/boot_id'
 
 const recordSchema = z.object({
