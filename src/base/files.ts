@@ -19,6 +19,7 @@ import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { AriesError, type ErrorCode } from './errors.ts'
 import { inFolder } from './file-calls.ts'
+import { hideProjectVariables } from './project-variables.ts'
 
 export function ensureFolder(folder: string, code: ErrorCode = 'ARIES_E_CONFIG'): void {
   try {
@@ -66,6 +67,7 @@ export function isInMemory(folder: string): boolean {
 
 /** The folder for temporary files that may be large: `TMPDIR`, or else one on a disk if the system has it. */
 export function temporaryFolder(): string {
+  using _ = hideProjectVariables()
   const folder = tmpdir()
   const { TMPDIR, TMP, TEMP } = process.env
   if (TMPDIR || TMP || TEMP || !isInMemory(folder)) return folder

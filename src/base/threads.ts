@@ -9,12 +9,13 @@ import {
   workerData,
 } from 'node:worker_threads'
 import { ownFilesFlags } from './own-files.ts'
+import { ownEnvironment } from './project-variables.ts'
 
 const preloaded = new Map<string, Worker>()
 
 /** Starts a module of Aries in a thread, which inherits no flags of Node. */
 export function newThread(entry: URL, options: WorkerOptions = {}): Worker {
-  return new Worker(entry, { ...options, execArgv: ownFilesFlags() })
+  return new Worker(entry, { env: ownEnvironment(), ...options, execArgv: ownFilesFlags() })
 }
 
 /** Starts the thread of the next `startThread`, which then loads while the process reads its configuration. */

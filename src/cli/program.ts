@@ -67,6 +67,7 @@ export function buildProgram(exit: (code: number) => void = () => {}): Command {
   addRunning(program)
   addReading(program)
   addChanging(program)
+  addVariables(program)
   addSimulating(program)
   addJobs(program)
   // Those that were given no place in the help stand at its end.
@@ -584,6 +585,38 @@ has none from before. The log of the node also has them.`)
       }
     })
   addPlain(program, 'jobkill')
+}
+
+function addVariables(program: AriesCommand): void {
+  const env = program.command('env').description('set the variables and secrets of the project')
+  const code = () => import('./deploy/env.ts')
+  const changing = (name: string, description: string): AriesCommand =>
+    askingWhich(reading(env, name, description))
+      .option(
+        '--trial <duration>',
+        'judge the change by real traffic for this long; 0: no trial (default: deploy.trialMs)',
+        durationOption(TRIAL_MS_MAX),
+      )
+      .option('--force', FORCE_HELP)
+      .addOption(FINISH_TIMEOUT)
+  changing('set', 'set variables, and give them to the running code as a push would')
+    .argument('<name...>', 'names of the variables')
+    .notes(`
+Asks for each value without showing it, or reads one value from the standard input. A change that fails
+its trial is undone. For a leaked secret, use --force --trial 0. See docs/reference/variables.md.`)
+    .example('aries env set STRIPE_KEY', 'aries env set SIGNING_KEY < key.pem')
+    .runs(async () => (await code()).set)
+  changing('unset', 'remove variables')
+    .argument('<name...>', 'names of the variables')
+    .example('aries env unset STRIPE_KEY')
+    .runs(async () => (await code()).unset)
+  changing('import', 'set the variables of a .env file, or of `heroku config -s`')
+    .argument('<file>', 'the file, or - for the standard input')
+    .example('aries env import .env.production', 'heroku config -s | aries env import -')
+    .runs(async () => (await code()).importFile)
+  askingWhich(reading(env, 'list', 'show the names of the variables, but not their values'))
+    .example('aries env list')
+    .runs(async () => (await code()).list)
 }
 
 /** Adds the `command` of an operation. */

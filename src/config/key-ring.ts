@@ -27,6 +27,8 @@ interface KeyRingDeps {
   /** Distributes the keys to every process of this member. */
   readonly apply: (keys: readonly string[]) => Promise<void>
   readonly opened: () => ReadonlyMap<string, number>
+  /** Seals anew what is stored under another key than the first. Throws `ARIES_E_KEYS`. */
+  readonly beforeRemoval?: () => Promise<void>
   /** Keys that the member received by its certificate. */
   readonly keysInMemory?: {
     readonly areOnlyInMemory: boolean
@@ -105,6 +107,7 @@ export class KeyRing {
         `the keys of ${this.#id} have changed in the meantime; run the command again`,
       )
     }
+    if (order.do === 'remove') await this.#deps.beforeRemoval?.()
     try {
       if (keyFile === undefined) keysInMemory!.set(wanted)
       else await writeKeyFile(keyFile, wanted)

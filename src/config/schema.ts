@@ -7,6 +7,7 @@
 import { z } from 'zod'
 import { FINISH_TIMEOUT_MS } from '../base/finish-time.ts'
 import { KEYS_MAX } from '../base/keys.ts'
+import type { ProjectVariables } from '../base/project-variables.ts'
 import type { Project } from './project.ts'
 import { balanceSchema } from './schema/balance.ts'
 import { certificateSchema } from './schema/certificate.ts'
@@ -229,6 +230,8 @@ export interface Config
   readonly codeRelease?: string
   /** With `release`. It belongs to `codeRelease`. */
   readonly codeStart?: CodeStart
+  /** With `release`: those of `aries env`. Only a deploy gives other values to the code. */
+  readonly variables?: ProjectVariables
   /** With `release`: a push brings it and can still be refused, unlike a rollback. */
   readonly isNew?: boolean
   /** With `release`: where that stored release asks for a behaviour that Aries does not have. */

@@ -8,6 +8,7 @@ import { reportLimitsTo } from '../base/limits.ts'
 import type { Logger } from '../base/log.ts'
 import { beKilledFirst } from '../base/oom-killer.ts'
 import type { Message } from '../base/port.ts'
+import { addToEnvironment, type Values } from '../base/project-variables.ts'
 import { realWorld } from '../base/world.ts'
 import { moduleName } from '../config/module-name.ts'
 import { DEV } from '../config/running.ts'
@@ -48,7 +49,7 @@ const queuedMessages: Message[] = []
 let log: Logger | undefined
 let rehearsal: (() => Promise<void>) | undefined
 
-async function start(setup: HostSetup): Promise<void> {
+async function start(setup: HostSetup, variables?: Values): Promise<void> {
   log = childLog('host', setup)
   try {
     const beside = entryUrl('host/blocked-thread.ts')
@@ -58,6 +59,7 @@ async function start(setup: HostSetup): Promise<void> {
       setup.store,
       refusal,
     )
+    addToEnvironment(variables)
     store.onTrouble?.((trouble) => controlLoop.tell('store-trouble', { trouble }))
     const memoryReclaimer = new MemoryReclaimer(collector())
     host = new Host(
@@ -130,7 +132,8 @@ copyPrinted(
 
 /** What is served before there is a `Host`, too. */
 const processMethods = {
-  setup: ({ setup }: { setup: HostSetup }) => start(setup),
+  setup: ({ setup, variables }: { setup: HostSetup; variables?: Values }) =>
+    start(setup, variables),
   connection: (_: object, handle: unknown) => {
     const options: object = { handle, allowHalfOpen: true, readable: true, writable: true }
     if (handle !== undefined) host?.accept(new Socket(options))

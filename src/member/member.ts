@@ -132,6 +132,7 @@ export class Member<Driver extends GossipDriver = GossipDriver> {
         clock: world.clock,
         apply: (keys) => this.#setKeys(keys),
         opened: () => gossip.report().openedByKey,
+        beforeRemoval: async () => this.releases?.beforeKeyRemoval(),
         ...(clusterKeys && { keysInMemory: clusterKeys }),
       },
       { id: entry.id, config },

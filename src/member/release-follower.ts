@@ -13,6 +13,8 @@ export interface ReleaseFollower extends NonNullable<HandlerDeps['releases']> {
   /** For `aries status`. */
   readonly note: string | undefined
   readonly migrations: Migrations
+  /** Resolves when the variables of `aries env` need no other key than the one in use. */
+  beforeKeyRemoval(): Promise<void>
   attach(serving: ServingMember): void
   stop(): void
 }
@@ -62,7 +64,7 @@ export interface NodeCode {
   readonly release: string | undefined
   /** The classes and tasks of that generation. */
   readonly modules:
-    | (Pick<Config, 'classes' | 'tasks' | 'commands' | 'codeStart'> & {
+    | (Pick<Config, 'classes' | 'tasks' | 'commands' | 'codeStart' | 'variables'> & {
         readonly environmentEdits: number
       })
     | undefined

@@ -3,5 +3,6 @@
  * explains the design. Commands and members each load only their own half.
  */
 export const commands = () => import('./command/commands.ts')
+export const variables = () => import('./command/variables.ts')
 export const upgradeCheck = () => import('./command/upgrade-check.ts')
 export const machine = () => import('./machine/start.ts')

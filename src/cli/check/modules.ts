@@ -3,6 +3,7 @@ import { closeSync } from 'node:fs'
 import { Worker } from 'node:worker_threads'
 import { entryUrl } from '../../base/child-process.ts'
 import { openTemporary } from '../../base/files.ts'
+import { valuesForModules } from '../../base/project-variables.ts'
 import { environmentForCode } from '../../config/environment.ts'
 import type { Project } from '../../config/project.ts'
 import { type Bundle, loadPlatform } from '../../config/project-platform.ts'
@@ -31,12 +32,16 @@ export interface LoadResult {
 
 /** Loads each module as a node would. Adds the reason to `problems` if the project cannot be bundled. */
 export async function loadModules(
-  config: Pick<Config, 'classes' | 'tasks' | 'project' | 'host' | 'keys' | 'codeStart'>,
+  config: Pick<
+    Config,
+    'classes' | 'tasks' | 'project' | 'host' | 'keys' | 'codeStart' | 'variables'
+  >,
   problems: Problems,
   loadMsMax = LOAD_MS_MAX,
 ): Promise<LoadResult[]> {
   const { classes, tasks, project, host, codeStart } = config
-  const env = withoutKey(environmentForCode({ nodeEnv: codeStart?.nodeEnv }), config.keys)
+  const own = withoutKey(environmentForCode({ nodeEnv: codeStart?.nodeEnv }), config.keys)
+  const env = { ...own, ...valuesForModules(config.variables) }
   const image = openTemporary()
   try {
     const bundle = project && (await bundleInto(image, project, problems))

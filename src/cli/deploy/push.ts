@@ -14,7 +14,7 @@ import { EXIT, ignoreClosedOutput, print, printJson, remark } from '../terminal/
 import { onStopSignals } from '../terminal/signals.ts'
 import { buildForPush } from './build-project.ts'
 
-interface Options extends FinishOptions, ConfigOptions {
+export interface Options extends FinishOptions, ConfigOptions {
   readonly yes?: boolean
   readonly trial?: number
   readonly dryRun?: boolean
@@ -63,14 +63,14 @@ function changeOptionsOf({ force, listKept }: Options) {
   return { isForced: force === true, listsKept: listKept === true }
 }
 
-async function accessOf({ admin, config }: Options): Promise<Access> {
+export async function accessOf({ admin, config }: Options): Promise<Access> {
   const { keys } = await localOrMemberKeys(admin, localKeys(config))()
   // On a machine with the Debian package, the key of the service also serves in the folder of a project.
   const service = keys.length === 0 && useServiceConfig(process.env['ARIES_SERVICE_CONFIG'])
   return { admin, keys: service ? (await localKeys(service)()).keys : keys }
 }
 
-async function change(
+export async function change(
   options: Options,
   run: (access: Access, tools: Tools) => Promise<Output>,
 ): Promise<number> {
@@ -119,7 +119,7 @@ async function change(
   }
 }
 
-function show({ data, text, hasFailed }: Output, { json }: Options): number {
+export function show({ data, text, hasFailed }: Output, { json }: Options): number {
   if (json) printJson(data)
   else print(harmless(text))
   return hasFailed ? EXIT.failed : EXIT.ok

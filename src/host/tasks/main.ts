@@ -7,6 +7,7 @@ import { dieWithParent, PARENT } from '../../base/child-process.ts'
 import { collectAtRest } from '../../base/garbage.ts'
 import { reportLimitsTo } from '../../base/limits.ts'
 import { restorePipedStreams } from '../../base/log-output.ts'
+import { addToEnvironment, type Values } from '../../base/project-variables.ts'
 import { realWorld } from '../../base/world.ts'
 import { DEV } from '../../config/running.ts'
 import type { PoolSetup } from '../control/child-ipc.ts'
@@ -28,7 +29,8 @@ async function stop(): Promise<void> {
 }
 
 const processMethods = {
-  setup: ({ setup }: { setup: PoolSetup }) => {
+  setup: ({ setup, variables }: { setup: PoolSetup; variables?: Values }) => {
+    addToEnvironment(variables)
     pool = new Pool({ log: childLog('pool', setup), controlLoop }, setup)
     void pool.start()
     if (process.env[DEV] === '1') collectAtRest()

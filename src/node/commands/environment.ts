@@ -13,16 +13,22 @@ const NOTIFY_SOCKET = 'NOTIFY_SOCKET'
 
 /** Those of tasks, without Aries' own secrets. `node_modules/.bin` and the Node that runs Aries are on the `PATH`. */
 export function commandEnvironment(
-  { codeStart, secretVariables = [] }: Pick<Config, 'codeStart' | 'secretVariables'>,
+  {
+    codeStart,
+    secretVariables = [],
+    variables,
+  }: Pick<Config, 'codeStart' | 'secretVariables' | 'variables'>,
   { name, cwd, env: own }: Pick<CommandConfig, 'name' | 'cwd' | 'env'>,
 ): NodeJS.ProcessEnv {
   const env = environmentForCode({ ...codeStart, cwd })
   for (const each of [...NAMED_SECRETS, ...secretVariables, NOTIFY_SOCKET]) delete env[each]
+  Object.assign(env, variables?.values)
   const packages = join(cwd, 'node_modules/.bin')
   const node = dirname(process.execPath)
   const path = (own?.['PATH'] ?? env['PATH'] ?? USUAL_PATH).split(delimiter)
   // Nothing gets ahead of the folders that the owner has written down, and /usr/bin keeps its place among the others.
-  const mayLead = own?.['PATH'] ? [] : isFromEnvironmentFile('PATH') ? [packages] : [packages, node]
+  const isWritten = isFromEnvironmentFile('PATH') || variables?.values['PATH'] !== undefined
+  const mayLead = own?.['PATH'] ? [] : isWritten ? [packages] : [packages, node]
   const first = mayLead.filter((folder) => !path.includes(folder))
   const folders = new Set([...first, ...path, packages, node])
   return { ...env, ...own, PATH: [...folders].join(delimiter), [IN_COMMAND]: name }

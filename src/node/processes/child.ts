@@ -8,6 +8,7 @@ import type { MemberCredentials } from '../../base/keys.ts'
 import type { Logger } from '../../base/log.ts'
 import { ownFilesForChild } from '../../base/own-files.ts'
 import { type Arguments, type MethodName, Port, type Result } from '../../base/port.ts'
+import { type Values, valuesForModules } from '../../base/project-variables.ts'
 import { sleep, type World } from '../../base/world.ts'
 import { environmentForCode } from '../../config/environment.ts'
 import { DEV } from '../../config/running.ts'
@@ -31,6 +32,8 @@ export interface ChildInit {
   readonly entry: URL
   readonly execArgv?: readonly string[]
   readonly codeStart?: CodeStart | undefined
+  /** They come with the setup, so that Node and Aries start without them. */
+  readonly variables?: Values
   /** In its own session, so that a signal to the node's process group does not reach it. */
   readonly detached?: boolean
   /** Descriptors that the process inherits from `IMAGE_FILE` on. */
@@ -45,7 +48,7 @@ export interface ChildInit {
 
 /** What the program of every child serves. `setup` has the same form in all releases: see `childLog`. */
 interface ProgramMethods {
-  setup(params: { readonly setup: object }): void
+  setup(params: { readonly setup: object; readonly variables?: Values | undefined }): void
   shutdown(params: { readonly keepsSessions: boolean }): void
 }
 
@@ -239,7 +242,7 @@ export class Child<Methods> {
     child.once('exit', (code, signal) => {
       end(signal === null ? `ended with code ${code}` : `was ended by ${signal}`, signal)
     })
-    this.#program.tell('setup', { setup: this.#init.setup })
+    this.#program.tell('setup', { setup: this.#init.setup, variables: this.#init.variables })
   }
 }
 
@@ -264,7 +267,8 @@ export abstract class ServerProcess<Methods extends ChildMethods> extends Child<
   #isCutOff = false
 
   constructor(deps: StartDeps, generation: number, init: ChildInit) {
-    super(deps, { ...init, codeStart: deps.images.releases.codeOf(generation)?.codeStart })
+    const { codeStart, variables } = deps.images.releases.codeOf(generation) ?? {}
+    super(deps, { ...init, codeStart, variables: valuesForModules(variables) })
     this.#deps = deps
     this.generation = generation
     this.loadOutcome = new LoadOutcome(deps)

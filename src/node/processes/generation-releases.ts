@@ -1,7 +1,10 @@
 import { environmentEdits } from '../../config/environment.ts'
 import type { Config } from '../../config/schema.ts'
 
-type Code = Pick<Config, 'codeRelease' | 'codeStart' | 'classes' | 'tasks' | 'commands' | 'project'>
+type Code = Pick<
+  Config,
+  'codeRelease' | 'codeStart' | 'classes' | 'tasks' | 'commands' | 'project' | 'variables'
+>
 
 /**
  * The pushed release of each generation. Each release has a folder of its own, so a configuration names other files for
@@ -20,7 +23,7 @@ export class GenerationReleases {
     const oldest = Math.min(...running)
     for (const [generation, own] of this.#byGeneration) {
       if (generation < oldest) this.#byGeneration.delete(generation)
-      else if (own.codeRelease === config.codeRelease)
+      else if (own.codeRelease === config.codeRelease && own.variables?.id === config.variables?.id)
         this.pin(generation, config, own.environmentEdits)
     }
   }

@@ -1,4 +1,5 @@
 /** What all parts of a push or rollback are given. */
+import type { Edits } from '../shared/variables.ts'
 import type { BeforePlan } from './before.ts'
 import type { OwnerTest } from './owner-check.ts'
 import type { Packed } from './pack.ts'
@@ -18,8 +19,10 @@ export interface Tools {
 
 export interface Plan {
   readonly release: string
-  /** Undefined: a rollback. */
+  /** Undefined: a rollback, or a change of variables. */
   readonly packed?: Packed
+  /** Set for `aries env`. */
+  readonly edits?: Edits
   readonly commit?: string | undefined
   /** `configured`: as the release says. Undefined: the default. */
   readonly trialMs: number | 'configured' | undefined

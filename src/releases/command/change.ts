@@ -9,8 +9,11 @@ import type { Cluster, LeftBehind } from './cluster.ts'
 import { Delivery } from './delivery.ts'
 import { settle } from './settle.ts'
 import { Staging } from './staging.ts'
+import { storeVariables, takeStoredVariables } from './stored-variables.ts'
 import { SwitchOver } from './switch-over.ts'
-import { failureText, finalText, restartLines, unknownText } from './texts.ts'
+import { failureText, finalText, kindText, restartLines, shortList, unknownText } from './texts.ts'
+
+const NAMES_LENGTH_MAX = 100
 
 export interface ChangeResult {
   readonly cluster: string
@@ -53,20 +56,25 @@ export class Change {
   async run(): Promise<ChangeResult> {
     const [cluster, staging, checks] = [this.#cluster, this.#staging, this.#checks]
     const delivery = new Delivery(staging, this.#tools)
-    const { release, packed, commit } = this.#plan
+    const { release, packed, commit, edits } = this.#plan
     const kind = packed ? 'push' : 'rollback'
-    const entry = { kind, release, atMs: Date.now(), by: author(), commit } as const
-    const other = await cluster.begin({
-      ...entry,
-      ...(staging.isUrgent && { isUrgent: true }),
-      ...(this.#plan.before?.mode === 'skip' && { before: { outcome: 'skipped' } }),
-    })
-    if (other) this.#tools.remark(`taking over from the ${other.kind} of ${other.by}`)
+    const variables = edits && shortList(Object.keys(edits)).slice(0, NAMES_LENGTH_MAX)
+    const entry = { kind, release, atMs: Date.now(), by: author(), commit, variables } as const
+    const other = await cluster.begin(
+      {
+        ...entry,
+        ...(staging.isUrgent && { isUrgent: true }),
+        ...(this.#plan.before?.mode === 'skip' && { before: { outcome: 'skipped' } }),
+      },
+      edits,
+    )
+    if (other) this.#tools.remark(`taking over from the ${kindText(other)} of ${other.by}`)
     const complaints: string[] = []
     try {
       await cluster.announce(other)
       if (staging.isUrgent || cluster.isForced) await this.#makeWay()
       await delivery.deliver()
+      await takeStoredVariables(staging, this.#tools)
       await delivery.check()
       await checks.first()
       await this.#runBefore()
@@ -80,12 +88,13 @@ export class Change {
     await cluster
       .update((ledger) => endedAt(accepted(ledger, staging.terms), Date.now(), checks.outcome))
       .catch((error: AriesError) => {
-        const problem = `it is not known whether the ${kind} was recorded: ${error.message}`
-        const todo = `if \`aries releases\` still shows the old release as current, run the ${kind} again`
+        const problem = `it is not known whether the ${kindText(entry)} was recorded: ${error.message}`
+        const todo = `if \`aries releases\` still shows the old ${edits ? 'entry' : 'release'} as current, run the ${kindText(entry)} again`
         throw new AriesError(error.code, `${problem}\n${todo}`)
       })
     const failures = [...complaints, ...(await this.#settle(true))]
     failures.push(...(await checks.accepted()))
+    await storeVariables(cluster, this.#tools)
     const { before } = this.#plan
     return {
       cluster: cluster.name,

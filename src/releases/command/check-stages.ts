@@ -47,7 +47,7 @@ export class CheckStages {
 
   /** It comes before `push.before`, so that a migration that breaks the running code does not disarm the check. */
   async first(): Promise<void> {
-    const { packed, check: test } = this.#staging.plan
+    const { packed, edits, check: test } = this.#staging.plan
     const { remark, signal } = this.#tools
     const trialMs = this.#staging.trialMs
     const { hasCheck, checkTimeoutMs } = this.#staging.findings.get(
@@ -56,7 +56,8 @@ export class CheckStages {
     if (!test && !hasCheck) return
     if (!test || trialMs === 0) {
       this.outcome = 'skipped'
-      return remark(`push.check does not run in a ${packed ? 'push without a trial' : 'rollback'}`)
+      const kind = packed ? 'push without a trial' : edits ? 'change of variables' : 'rollback'
+      return remark(`push.check does not run in a ${kind}`)
     }
     this.runner = new OwnerCheck({ test, trialMs, timeoutMs: checkTimeoutMs!, remark, signal })
     const serves = this.#staging.running('front').length > 0
@@ -109,9 +110,7 @@ export class CheckStages {
       return [`push.check has no verdict: ${this.signal.aborted ? CANCELLED : failure}`]
     const outcome = failure === undefined ? 'passed' : 'failed'
     this.outcome = outcome
-    await this.#staging.cluster
-      .addToEnded((ledger) => checked(ledger, outcome))
-      .catch(() => undefined)
+    await this.#staging.cluster.amend((ledger) => checked(ledger, outcome)).catch(() => undefined)
     if (failure === undefined) return []
     const reason = [failure, ...check.outputLines].join('\n')
     if (this.#checksLater)

@@ -5,7 +5,9 @@ import { AriesError, toAriesError } from '../../base/errors.ts'
 import { type Attempt, begun, type Ledger, newest, runningAttempt } from '../shared/ledger.ts'
 import { refuse } from '../shared/manifest.ts'
 import { SILENCE_MS_MAX } from '../shared/steps.ts'
+import { type Edits, edited } from '../shared/variables.ts'
 import { type Found, findMembers, named, type Reached, type Unreached } from './reach.ts'
+import { kindText } from './texts.ts'
 
 export type { Reached }
 
@@ -20,7 +22,7 @@ const DECIDER_MS = 4_000
 const POLL_MS = 100
 
 export interface Command {
-  readonly kind: Attempt['kind']
+  readonly kind: Attempt['kind'] | 'env'
   readonly isForced: boolean
 }
 
@@ -94,7 +96,8 @@ export class Cluster {
   }
 
   get forced(): string {
-    return `\`aries ${this.#command!.kind} --force\``
+    const { kind } = this.#command!
+    return `\`aries ${kind === 'env' ? 'env …' : kind} --force\``
   }
 
   /** Throws unless all members take part that a change needs. */
@@ -184,14 +187,17 @@ export class Cluster {
   }
 
   /** Enters the attempt into the ledger, and returns the attempt that it has taken over from. Throws `ARIES_E_PUSH_RUNS`. */
-  async begin(attempt: Omit<Attempt, 'outcome' | 'token'>): Promise<Attempt | undefined> {
+  async begin(
+    attempt: Omit<Attempt, 'outcome' | 'token'>,
+    edits?: Edits,
+  ): Promise<Attempt | undefined> {
     const { token } = this
     const running = runningAttempt(this.ledger)
     const other = running && (await this.isAlive(running)) ? running : undefined
     if (other && !this.isForced) {
       throw new AriesError(
         'ARIES_E_PUSH_RUNS',
-        `${other.by} is still running a ${other.kind} of the release ${other.release}; ${this.forced} takes over`,
+        `${other.by} is still running a ${kindText(other)} of the release ${other.release}; ${this.forced} takes over`,
       )
     }
     // Before the entry, so that no other command takes it for that of a dead one.
@@ -199,7 +205,9 @@ export class Cluster {
     this.#keepBeating()
     await this.spread()
     // The nodes may have written the ledger for the other attempt since it was read.
-    await this.#update(running?.token, (ledger) => begun(ledger, { ...attempt, token }))
+    await this.#update(running?.token, (ledger) =>
+      begun(ledger, { ...attempt, token }, edits && edited(ledger, edits)),
+    )
     return other
   }
 
@@ -216,8 +224,8 @@ export class Cluster {
     await this.#update(this.token, change)
   }
 
-  /** Adds a detail to this command's attempt after its end, unless another command has begun. */
-  async addToEnded(change: (ledger: Ledger) => Ledger): Promise<void> {
+  /** Changes the ledger outside an attempt, unless another command has begun. */
+  async amend(change: (ledger: Ledger) => Ledger): Promise<void> {
     await this.#update(undefined, change)
     await this.spread()
   }

@@ -165,6 +165,7 @@ export async function history({ admin, keys }: Access): Promise<Output> {
       const isStopped = hasMigrated && outcome !== 'running' && outcome !== 'accepted'
       return {
         ...shown,
+        kind: attempt.variables === undefined ? attempt.kind : 'env',
         outcome: isStopped ? 'stopped' : outcome,
         isCurrent: attempt === current,
         isKept: kept.some(({ release }) => release === attempt.release && isOnDisk(release)),
@@ -177,39 +178,63 @@ export async function history({ admin, keys }: Access): Promise<Output> {
 }
 
 /** Carries out a push or a rollback. */
-export async function change(
+export function change(
   { listsKept, ...command }: Command & ChangeOptions,
   access: Access,
   tools: Tools,
   plan: (ledger: Ledger) => Plan,
 ): Promise<Output & { readonly data: ChangeResult }> {
+  return withCluster(command, access, tools, (cluster) =>
+    carryOut(cluster, plan(cluster.ledger), tools, listsKept),
+  )
+}
+
+/** Calls `work` when all members that a change needs are reached, and the ledger is read. */
+export async function withCluster<T>(
+  command: Command,
+  access: Access,
+  tools: Tools,
+  work: (cluster: Cluster) => Promise<T>,
+): Promise<T> {
   const cluster = await Cluster.connect(access.admin, access.keys, command)
   try {
     tools.remark(`cluster ${cluster.name} at ${access.admin}`)
     cluster.mustBeComplete()
     cluster.mustHaveOneOrigin()
     await cluster.readLedger()
-    const running = new Change(cluster, plan(cluster.ledger), tools).run()
-    const result = await Promise.race([running, cluster.replaced])
-    const { release, members, away, leftBehind, restarts, keptFiles, check, failures } = result
-    const lines = [
-      `release ${release} is accepted on ${members.join(', ')}`,
-      ...(check?.outcome === 'passed'
-        ? [`push.check has passed, after ${count(check.runs, 'run')}`]
-        : []),
-      ...away.map((id) => `${id} is away, and fetches the release when it is back`),
-      ...leftBehind.map(
-        ({ id, why }) => `${id} is left behind, and catches up by itself when it can: ${why}`,
-      ),
-      ...[migratedText(cluster.ledger) ?? []].flat(),
-      ...(keptFiles ? keptLines(keptFiles, listsKept) : []),
-      ...restarts,
-      ...failures,
-    ]
-    return { data: result, text: lines.join('\n'), hasFailed: failures.length > 0 }
+    return await work(cluster)
   } finally {
     await cluster.close()
   }
+}
+
+export async function carryOut(
+  cluster: Cluster,
+  plan: Plan,
+  tools: Tools,
+  listsKept = false,
+): Promise<Output & { readonly data: ChangeResult }> {
+  const running = new Change(cluster, plan, tools).run()
+  const result = await Promise.race([running, cluster.replaced])
+  const { release, members, away, leftBehind, restarts, keptFiles, check, failures } = result
+  const lines = [
+    `release ${release} ${plan.edits ? 'runs with the changed variables' : 'is accepted'} on ${members.join(', ')}`,
+    ...(check?.outcome === 'passed'
+      ? [`push.check has passed, after ${count(check.runs, 'run')}`]
+      : []),
+    ...away.map(
+      (id) =>
+        `${id} is away, and fetches the ${plan.edits ? 'variables' : 'release'} when it is back`,
+    ),
+    ...leftBehind.map(
+      ({ id, why }) => `${id} is left behind, and catches up by itself when it can: ${why}`,
+    ),
+    ...[migratedText(cluster.ledger) ?? []].flat(),
+    ...(keptFiles && !plan.edits ? keptLines(keptFiles, listsKept) : []),
+    ...restarts,
+    ...failures,
+  ]
+  return { data: result, text: lines.join('\n'), hasFailed: failures.length > 0 }
 }
 
 function earlierRelease({ kept }: Ledger, name: string | undefined): string {

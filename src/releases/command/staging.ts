@@ -22,8 +22,8 @@ export class Staging {
 
   /** The running code may be broken, so nothing waits for it. */
   get isUrgent(): boolean {
-    const { packed, trialMs } = this.plan
-    return !packed || (this.cluster.isForced && trialMs === 0)
+    const { packed, edits, trialMs } = this.plan
+    return !(packed ?? edits) || (this.cluster.isForced && trialMs === 0)
   }
 
   get terms(): Terms {

@@ -18,8 +18,9 @@ type ByMember = ReadonlyMap<{ readonly id: string }, Findings>
 export interface HistoryRow
   extends Pick<
     Attempt,
-    'kind' | 'release' | 'atMs' | 'by' | 'commit' | 'why' | 'before' | 'check'
+    'release' | 'atMs' | 'by' | 'commit' | 'why' | 'before' | 'check' | 'variables'
   > {
+  readonly kind: Attempt['kind'] | 'env'
   /** `stopped`: the release is not accepted, but the states that it has migrated keep its code. */
   readonly outcome: Attempt['outcome'] | 'stopped'
   /** The cluster serves what this attempt has brought. */
@@ -48,8 +49,16 @@ export function leftOutLines({ leftOut }: Packed): string[] {
 }
 
 function listLines(title: string, names: readonly string[]): string[] {
+  return names.length > 0 ? [`  ${title}: ${shortList(names)}`] : []
+}
+
+export function shortList(names: readonly string[]): string {
   const more = names.length > NAMED_MAX ? ` and ${names.length - NAMED_MAX} more` : ''
-  return names.length > 0 ? [`  ${title}: ${names.slice(0, NAMED_MAX).join(', ')}${more}`] : []
+  return names.slice(0, NAMED_MAX).join(', ') + more
+}
+
+export function kindText({ kind, variables }: Pick<Attempt, 'kind' | 'variables'>): string {
+  return variables === undefined ? kind : 'change of variables'
 }
 
 export function changeLines(byMember: ByMember, files: FileChanges | undefined): string[] {
@@ -127,11 +136,14 @@ export function failureText(
   { release, outcome, ledger }: { release: string; outcome: string; ledger: Ledger },
   reasons: readonly string[],
 ): string {
-  const isStopped = ledger.history.findLast((each) => each.release === release)?.hasMigrated
+  const { hasMigrated: isStopped, variables } =
+    ledger.history.findLast((each) => each.release === release) ?? {}
   const lasting = `${migratedText(ledger)}; fix the release, keep the \`version\` of its classes, and push again`
   const keeps = ledger.accepted ? `, and the cluster keeps ${ledger.accepted}` : ''
   return [
-    `release ${release} is ${isStopped ? 'stopped' : outcome}${keeps}:`,
+    variables === undefined
+      ? `release ${release} is ${isStopped ? 'stopped' : outcome}${keeps}:`
+      : `the change of ${variables} is ${outcome}, and the cluster keeps its variables:`,
     ...[...reasons, ...(isStopped ? [lasting] : [])].map(indented),
   ].join('\n')
 }
@@ -166,7 +178,7 @@ const COLUMNS: readonly Column<HistoryRow>[] = [
   },
   { title: 'BY', cell: ({ by }) => by },
   { title: 'COMMIT', cell: ({ commit }) => commit ?? '-' },
-  { title: 'COMMAND', cell: ({ kind }) => kind },
+  { title: 'COMMAND', cell: ({ kind, variables }) => (variables ? `${kind} ${variables}` : kind) },
 ]
 const BEFORE: Column<HistoryRow> = {
   title: 'BEFORE',

@@ -18,7 +18,7 @@ import {
 import { keptFiles } from './asset-list.ts'
 import type { Follower } from './follower.ts'
 
-const INPUT_BYTES_MAX = 256 * 1024
+const INPUT_BYTES_MAX = 512 * 1024
 const UPLOAD_CHECK_MS = 1_000
 /** Less than the command waits for a step. */
 const GIVE_WAY_MS_MAX = 15_000
@@ -38,6 +38,7 @@ const inputSchema = z.object({
   job: z.string().optional(),
   text: z.string().max(COMMAND_TEXT_LENGTH_MAX).default(''),
   from: z.int().min(0).optional(),
+  values: z.record(z.string(), z.string()).default({}),
 })
 
 type Input = z.output<typeof inputSchema>
@@ -55,6 +56,7 @@ const OF_THE_LEADER = [
   'runbefore',
   'beforejob',
   'hold',
+  'storedvariables',
 ]
 
 const JSON_STEPS: {
@@ -85,6 +87,10 @@ const JSON_STEPS: {
   stage: (follower, { token, terms }) => follower.stage(token, terms).then(() => ({})),
   unstage: (follower) => follower.unstage().then(() => ({})),
   traffic: trafficOf,
+  seal: ({ sources }, { values }) => ({ sealed: sources.variables.seal(values) }),
+  variables: ({ sources }) => sources.variables.info(),
+  storedvariables: ({ sources, init }, { release }) =>
+    sources.variables.inStoreOf(release, init.log),
   kept: async ({ sources }) => ({
     files: await keptFiles(sources.serving?.member.config.pushedFiles),
   }),
@@ -154,6 +160,7 @@ async function stateOf(follower: Follower, asksStore: boolean): Promise<MemberSt
     unsaved: follower.copy.unsaved,
     releases: await follower.folder.releases(),
     knowsPushCommands: true,
+    knowsVariables: true,
   }
 }
 

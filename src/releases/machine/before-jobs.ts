@@ -34,7 +34,10 @@ export function withheldVariablesOf(config: Config): string[] {
   if (config.push.before === undefined) return []
   const ofNode = environmentForCode()
   return [...new Set([...NAMED_SECRETS, ...(config.secretVariables ?? [])])].filter(
-    (name) => name !== 'ARIES_CLUSTER_KEY' && name in ofNode,
+    (name) =>
+      name !== 'ARIES_CLUSTER_KEY' &&
+      name in ofNode &&
+      config.variables?.values[name] === undefined,
   )
 }
 

@@ -6,6 +6,7 @@ import { entryUrl } from '../../base/child-process.ts'
 import { toAriesError } from '../../base/errors.ts'
 import { folderProblem } from '../../base/files.ts'
 import type { Logger } from '../../base/log.ts'
+import type { ProjectVariables } from '../../base/project-variables.ts'
 import { movedCommands } from '../../config/command-changes.ts'
 import { ConfigDocument } from '../../config/document.ts'
 import { currentEnvironment, environmentEdits } from '../../config/environment.ts'
@@ -51,6 +52,7 @@ export interface Check {
   /** Undefined: the member waits for its first release. */
   readonly serving: ServingMember | undefined
   readonly release: string
+  readonly variables: ProjectVariables | undefined
   readonly isRollback: boolean
 }
 
@@ -82,7 +84,7 @@ async function examine(check: Check): Promise<Checked> {
   const loaded = await loadRelease(
     machine,
     folder,
-    { release, map },
+    { release, map, variables: check.variables },
     { warnings, isStored: check.isRollback },
   )
   const config = await withRunningCode(loaded, folder, serving?.code?.())
@@ -150,7 +152,7 @@ async function examine(check: Check): Promise<Checked> {
 /** Whether a node needs a deploy to run the configuration. `isBehind`: see `Checked`. Pure. */
 export function codeStanding(
   { role, local, ledger, serving }: Pick<Check, 'role' | 'local' | 'ledger' | 'serving'>,
-  { codeRelease }: Config,
+  { codeRelease, variables }: Config,
 ): { isBehind: boolean; needsDeploy: boolean } {
   const running = serving?.code?.()
   const isBehind =
@@ -159,7 +161,11 @@ export function codeStanding(
   // Only a deploy compares the versions of the stored states, which the accepted release may have raised.
   return {
     isBehind,
-    needsDeploy: role === 'node' && (codeRelease !== running?.release || isBehind),
+    needsDeploy:
+      role === 'node' &&
+      (codeRelease !== running?.release ||
+        variables?.id !== running?.modules?.variables?.id ||
+        isBehind),
   }
 }
 
@@ -235,11 +241,16 @@ async function storeProblemOf({ store: url }: Config, log: Logger): Promise<stri
 async function checkModules(config: Config, { folder, release }: Check): Promise<string[]> {
   const { addOnProblem } = await folder.summaryOf(release)
   if (addOnProblem) refuse(addOnProblem)
-  const { file, host, classes, tasks, project, keys, codeStart } = config
+  const { file, host, classes, tasks, project, keys, codeStart, variables } = config
   // The command has run the build.
   const input = { file, host, classes, tasks, project: project && { ...project, build: undefined } }
   const entry = entryUrl('cli/check/modules-process.ts')
-  const child = startProcess(entry, [], serialize({ ...input, keys, codeStart }), codeStart ?? {})
+  const child = startProcess(
+    entry,
+    [],
+    serialize({ ...input, keys, codeStart, variables }),
+    codeStart ?? {},
+  )
   return [...(project?.warnings ?? []), ...(await resultOf<string[]>(child))]
 }
 

@@ -35,6 +35,7 @@ interface FollowerInit extends SourcesInit {
 interface Stage extends StagedPush {
   readonly map: MapSource
   readonly before: Config
+  readonly variables: Config['variables']
 }
 
 export class Follower {
@@ -120,7 +121,13 @@ export class Follower {
     const { loader, folder } = this.init
     const stage = this.#stage
     const { local } = this.#record
-    const loaded = await loader.toRun(local, stage?.release ?? local.accepted, stage?.map)
+    const variables = stage ? stage.variables : this.sources.variables.accepted
+    const loaded = await loader.toRun(
+      local,
+      stage?.release ?? local.accepted,
+      variables,
+      stage?.map,
+    )
     if (loaded.release === undefined) return loaded
     await this.#listAssets(loaded)
     // A first push has no stage: the member starts with the release.
@@ -170,16 +177,21 @@ export class Follower {
     // After what an earlier push has left to do.
     void this.#settle()
     return this.#inTurn(async () => {
+      const variables = this.sources.variables.of(token)
       const { findings, map, isBehind } = await this.init.loader.check({
         ...this.init,
         local: this.#record.local,
         ledger: this.ledger,
         serving: this.sources.serving,
         release,
+        variables,
         isRollback,
       })
-      this.#pushed = isRollback ? undefined : release
-      this.#checked = { token, release, map, isBehind }
+      // Copies with other variables have to prove themselves like those of a push, unless there is no time for that.
+      const attempt = runningAttempt(this.ledger)
+      const triesVariables = attempt?.variables !== undefined && !attempt.isUrgent
+      this.#pushed = isRollback && !triesVariables ? undefined : release
+      this.#checked = { token, release, map, isBehind, variables }
       return findings
     })
   }
@@ -224,7 +236,11 @@ export class Follower {
     while (!signal.aborted) {
       await this.#settle()
       await sleep(ROUND_MS, undefined, { signal, ref: false }).catch(() => undefined)
-      if (!signal.aborted) await this.sources.learn(1)
+      if (signal.aborted) return
+      await this.sources.learn(1)
+      // Keys can also be changed by hand. The next round tries again.
+      if (this.ledger.variables && !this.ledAttempt && this.sources.isFirst)
+        await this.sources.variables.reseal().catch(() => undefined)
     }
   }
 
@@ -310,8 +326,10 @@ export class Follower {
     this.#settledRank = -1
     if (stage || !this.#isInForce(accepted, ledger.map)) await this.#apply(accepted, ledger.map)
     if (!code || this.#stopping.signal.aborted) return true
-    const { release, hasStranded, isDeploying } = code()
-    if (release === member.config.codeRelease && (!hasStranded || isDeploying)) return true
+    const { release, modules, hasStranded, isDeploying } = code()
+    const { codeRelease, variables } = member.config
+    const isRunning = release === codeRelease && modules?.variables?.id === variables?.id
+    if (isRunning && (!hasStranded || isDeploying)) return true
     // The accepted code may be what the next command is about to replace.
     if (this.ledAttempt || rankOf(this.ledger) !== rankOf(ledger)) return false
     const last = ledger.history.at(-1)
@@ -328,6 +346,8 @@ export class Follower {
   #isInForce(release: string | undefined, map: Choice['map']): boolean {
     const { config } = this.sources.serving!.member
     if (config.release !== release) return false
+    const { variables } = this.#stage ?? this.ledger
+    if (release !== undefined && config.variables?.id !== variables?.id) return false
     if (!map || config.map.epoch > map.epoch) return true
     // The same epoch is not enough: after a rollback, the commands of virtual IPs lie in another release.
     return config.mapFile.startsWith(this.folder.pathOf(map.release))
@@ -335,11 +355,14 @@ export class Follower {
 
   async #apply(release: string | undefined, map?: Choice['map']): Promise<void> {
     const { member } = this.sources.serving!
+    const id = this.ledger.variables?.id
     await this.#refresh!()
     const endMs = performance.now() + APPLY_MS_MAX
     // A member that the cluster file no longer has stops instead.
     while (!this.#isInForce(release, map) && !this.#stopping.signal.aborted) {
       if (member.refusal) refuse(member.refusal)
+      // A later ledger has come meanwhile, and has its own turn.
+      if (!this.#stage && this.ledger.variables?.id !== id) return
       if (performance.now() > endMs)
         refuse(
           'the configuration of the release did not take effect in time; see the log of this member',

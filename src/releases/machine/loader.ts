@@ -2,6 +2,7 @@
 import { existsSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { toAriesError } from '../../base/errors.ts'
+import type { ProjectVariables } from '../../base/project-variables.ts'
 import { loadConfig } from '../../config/load.ts'
 import type { Config } from '../../config/schema.ts'
 import type { Choice } from '../shared/ledger.ts'
@@ -47,11 +48,20 @@ export class Loader {
   }
 
   /** The configuration to run. Without a release, and on a machine that accepts none, that is the machine's own. */
-  async toRun(local: Choice, release: string | undefined, map?: MapSource): Promise<Config> {
+  async toRun(
+    local: Choice,
+    release: string | undefined,
+    variables: ProjectVariables | undefined,
+    map?: MapSource,
+  ): Promise<Config> {
     const machine = await this.readMachine(local)
     if (release === undefined || machine.folder === undefined)
       return loadConfig(this.#source.file, this.#source)
-    const chosen = { release, map: map ?? (await activeMap(machine, this.#folder, local)) }
+    const chosen = {
+      release,
+      variables,
+      map: map ?? (await activeMap(machine, this.#folder, local)),
+    }
     const config = await loadRelease(machine, this.#folder, chosen)
     await makeLinkedFolders(config, this.#folder)
     // The release before may be gone, or there was none.
@@ -62,10 +72,14 @@ export class Loader {
   }
 
   /** The configuration of a release that the member does not serve. */
-  async other(local: Choice, release: string): Promise<Config> {
+  async other(
+    local: Choice,
+    release: string,
+    variables: ProjectVariables | undefined,
+  ): Promise<Config> {
     const machine = await this.readMachine(local)
     const map = await activeMap(machine, this.#folder, local)
-    return loadRelease(machine, this.#folder, { release, map })
+    return loadRelease(machine, this.#folder, { release, map, variables })
   }
 
   async check(check: Omit<Check, 'machine' | 'folder'>): Promise<Checked> {

@@ -4,6 +4,7 @@ import { dirname, isAbsolute, join, posix, resolve, sep } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import { unixPath } from '../../base/address.ts'
 import { ensureFolder } from '../../base/files.ts'
+import type { ProjectVariables } from '../../base/project-variables.ts'
 import { ConfigDocument } from '../../config/document.ts'
 import { currentEnvironment } from '../../config/environment.ts'
 import { validate } from '../../config/issues.ts'
@@ -153,7 +154,15 @@ export async function activeMap(
 export async function loadRelease(
   machine: Machine,
   folder: ReleaseFolder,
-  { release, map }: { readonly release: string; readonly map: MapSource },
+  {
+    release,
+    map,
+    variables,
+  }: {
+    readonly release: string
+    readonly map: MapSource
+    readonly variables: ProjectVariables | undefined
+  },
   options: LoadOptions = {},
 ): Promise<Config> {
   const root = folder.pathOf(release)
@@ -200,6 +209,7 @@ export async function loadRelease(
     release,
     codeRelease: release,
     codeStart: { cwd: root, nodeEnv },
+    ...(variables && { variables }),
     pushedFiles: {
       root,
       links: linkedFolders.map((path) => join(root, path)),

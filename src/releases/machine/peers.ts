@@ -1,10 +1,12 @@
 /** What a member asks of the other members, and of the store. */
 import { formatAddress } from '../../base/address.ts'
 import { toAriesError } from '../../base/errors.ts'
+import type { Logger } from '../../base/log.ts'
 import { realWorld, sample } from '../../base/world.ts'
 import type { ClusterMap } from '../../config/schema.ts'
 import { adminHostOf } from '../../config/text/places.ts'
 import type { ServingMember } from '../../member/release-follower.ts'
+import { changedNotes } from '../../wire/front-notes.ts'
 import { type Ledger, ledgerSchema, newest, rankOf } from '../shared/ledger.ts'
 import { refuse } from '../shared/manifest.ts'
 import { type Peer, StepClient } from '../shared/steps.ts'
@@ -101,6 +103,14 @@ async function fromAnyPeer(
     }
   }
   return isHere() ? undefined : failures
+}
+
+/** For a node that does not run yet. */
+export async function ledgerInStore(url: string, log: Logger): Promise<Ledger | undefined> {
+  const { openStore } = await import('../../store/drivers/open.ts')
+  const store = await openStore({ log }, url)
+  const notes = await changedNotes(store, { [NOTE]: '' }).finally(() => store.close())
+  return ledgerSchema.safeParse(JSON.parse(notes[NOTE] ?? 'null')).data
 }
 
 /** The ledger in the store, which only nodes open. */

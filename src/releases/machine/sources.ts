@@ -9,6 +9,7 @@ import type { MemberRecord, ReleaseFolder } from './folder.ts'
 import { LedgerCopy } from './ledger-copy.ts'
 import type { Loader } from './loader.ts'
 import { fetchRelease, newerLedger, repairRelease, StoredLedger } from './peers.ts'
+import { MemberVariables } from './variables.ts'
 
 const PEERS_ASKED_MAX = 16
 
@@ -21,6 +22,7 @@ export interface SourcesInit {
 
 export class Sources {
   readonly copy: LedgerCopy
+  readonly variables = new MemberVariables(this)
   /** Undefined: the member does not run yet. */
   serving: ServingMember | undefined
   readonly #init: SourcesInit
@@ -54,6 +56,11 @@ export class Sources {
       })
   }
 
+  /** Whether this member does what only one has to do. */
+  get isFirst(): boolean {
+    return this.#others.every(({ id, isAway }) => isAway || id > this.#init.id)
+  }
+
   get #others(): Peer[] {
     return this.members.filter(({ id }) => id !== this.#init.id)
   }
@@ -74,7 +81,7 @@ export class Sources {
 
   async load(release: string): Promise<Config> {
     await this.fetch(release)
-    return this.#init.loader.other(this.copy.record.local, release)
+    return this.#init.loader.other(this.copy.record.local, release, this.variables.accepted)
   }
 
   get store(): StoredLedger | undefined {

@@ -14,6 +14,7 @@ import { ReleaseFolder } from './folder.ts'
 import { Follower } from './follower.ts'
 import { Loader } from './loader.ts'
 import { activeMap, loadRelease, type Machine, type MachineSource, readMachine } from './machine.ts'
+import { openVariables } from './variables.ts'
 import { openWaitingRoom } from './waiting-room.ts'
 
 const ASK_PEERS_MS = 2_000
@@ -44,7 +45,7 @@ export async function startFollower(start: MemberStart): Promise<StartedFollower
   if (lastFolder === undefined) {
     const machine = await follower.readMachine()
     await follower.catchUp()
-    if (!follower.hasRelease && !machine.isWhole)
+    if ((!follower.hasRelease && !machine.isWhole) || follower.sources.variables.problem)
       await waitForRelease(follower, machine, start, log)
   }
   await follower.before.endWaiting()
@@ -54,6 +55,7 @@ export async function startFollower(start: MemberStart): Promise<StartedFollower
     },
     answer: (step, request) => answerStep(follower, step, request),
     migrations: follower.migrations,
+    beforeKeyRemoval: () => follower.sources.variables.reseal(),
     attach: (serving) => follower.attach(serving),
     load: follower.load,
     start: (refresh) => follower.start(refresh),
@@ -82,9 +84,16 @@ async function waitForRelease(
       keys: () => follower.sources.keys,
       answer: (step, request) => answerStep(follower, step, request),
     }))
-  log.info(`the ${role} waits for its first release; run \`aries push\` in the project`)
+  const { variables } = follower.sources
+  // Code that lacks its secrets may let everybody in.
+  if (variables.problem) log.warn(`the ${role} waits, because ${variables.problem}`)
+  else log.info(`the ${role} waits for its first release; run \`aries push\` in the project`)
   onWaiting(log)
-  for (let askedMs = performance.now(); !follower.hasRelease; await sleep(POLL_MS)) {
+  for (
+    let askedMs = performance.now();
+    !follower.hasRelease || variables.problem;
+    await sleep(POLL_MS)
+  ) {
     if (performance.now() - askedMs < ASK_PEERS_MS) continue
     await follower.readMachine().catch(() => undefined)
     await follower.catchUp()
@@ -101,10 +110,11 @@ export async function loadAccepted(
   const machine = await readMachine({ file, ...options })
   const path = join(machine.folder!, 'releases')
   const folder = new ReleaseFolder(await realpath(path).catch(() => path))
-  const { local } = await folder.record()
+  const { local, ledger } = await folder.record()
   if (local.accepted !== undefined) {
     const map = await activeMap(machine, folder, local)
-    return loadRelease(machine, folder, { release: local.accepted, map }, options)
+    const variables = openVariables(ledger.variables, machine.keys.keys)
+    return loadRelease(machine, folder, { release: local.accepted, map, variables }, options)
   }
   if (machine.isWhole) return loadConfig(file, options)
   const words =

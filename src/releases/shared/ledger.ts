@@ -42,7 +42,12 @@ const attemptSchema = z.object({
     .optional(),
   /** The verdict of `push.check`. Absent: the release has no check, or the attempt has ended without a verdict. */
   check: z.enum(['passed', 'failed', 'skipped']).optional(),
+  /** Set for `aries env`, which is entered as a rollback to the accepted release: the names that it changes, shortened. */
+  variables: z.string().optional(),
 })
+
+/** `id`: the token of the command that has made the last change. `sealed`: each value by its name. */
+const variablesSchema = z.object({ id: z.string(), sealed: z.record(z.string(), z.string()) })
 
 /** The release that members serve, and the one with the cluster file of the highest epoch. */
 export const choiceSchema = z.object({
@@ -62,6 +67,10 @@ export const ledgerSchema = choiceSchema.extend({
     .optional(),
   /** The job of `push.before` whose end no command has recorded. No other such job may start meanwhile. */
   openJob: z.object({ job: z.string(), node: z.string() }).optional(),
+  /** Those of `aries env`. They belong to no release, so a rollback keeps them. Once set, the field stays. */
+  variables: variablesSchema.optional(),
+  /** They take the place of `variables` if the running attempt is accepted. */
+  triedVariables: variablesSchema.optional(),
   /** The oldest first. */
   history: z.array(attemptSchema),
 })
@@ -82,26 +91,28 @@ export type Terms = z.output<typeof termsSchema>
 export type Attempt = z.output<typeof attemptSchema>
 export type Choice = z.output<typeof choiceSchema>
 export type Ledger = z.output<typeof ledgerSchema>
+export type SealedVariables = z.output<typeof variablesSchema>
 export type OpenJob = NonNullable<Ledger['openJob']>
 
 export const EMPTY_LEDGER: Ledger = { version: 0, kept: [], history: [] }
 
 /**
  * Orders the copies of a ledger. A store that has lost a decision may give its version a second time. An acceptance then
- * wins, because states may have been migrated for it. A copy that 0.8.0 has stored lacks `openJob`, and loses.
+ * wins, because states may have been migrated for it. A copy that 0.8.0 has stored lacks `openJob`, and loses,
+ * as does one of 0.9.0, which lacks `variables`.
  */
-export function rankOf({ version, history, openJob }: Ledger): number {
+export function rankOf({ version, history, openJob, variables }: Ledger): number {
   const last = history.at(-1)
   const isAccepted = last && outcomeWithoutCommand(last) === 'accepted'
-  return version + (isAccepted ? 0.5 : 0) + (openJob ? 0.25 : 0)
+  return version + (isAccepted ? 0.5 : 0) + (openJob ? 0.25 : 0) + (variables ? 0.125 : 0)
 }
 
-/** Only ledgers with the origin of the first one count. */
+/** Only ledgers with the origin of the first one count. A running member of 0.9.0 cannot take the variables away. */
 export function newest(ledgers: readonly (Ledger | undefined)[]): Ledger {
-  return ledgers.reduce<Ledger>(
-    (a, b) => (b && rankOf(b) > rankOf(a) && (a.origin ?? b.origin) === b.origin ? b : a),
-    EMPTY_LEDGER,
-  )
+  return ledgers.reduce<Ledger>((a, b) => {
+    if (!b || rankOf(b) <= rankOf(a) || (a.origin ?? b.origin) !== b.origin) return a
+    return a.variables && !b.variables ? { ...b, variables: a.variables } : b
+  }, EMPTY_LEDGER)
 }
 
 export function runningAttempt({ history }: Ledger): Attempt | undefined {
@@ -114,13 +125,23 @@ export function outcomeWithoutCommand({ outcome, isFinal }: Attempt): Attempt['o
   return isFinal ? 'accepted' : 'interrupted'
 }
 
-/** An attempt that was still running can no longer be accepted. */
-export function begun(ledger: Ledger, attempt: Omit<Attempt, 'outcome'>): Ledger {
+/** An attempt that was still running can no longer be accepted. `sealed`: the variables that the attempt tries. */
+export function begun(
+  ledger: Ledger,
+  attempt: Omit<Attempt, 'outcome'>,
+  sealed?: SealedVariables['sealed'],
+): Ledger {
   const earlier = ledger.history.map(
     (each): Attempt => ({ ...each, outcome: outcomeWithoutCommand(each) }),
   )
   const history = [...earlier, { ...attempt, outcome: 'running' as const }].slice(-HISTORY_MAX)
-  return { ...ledger, version: ledger.version + 1, origin: ledger.origin ?? attempt.token, history }
+  return {
+    ...ledger,
+    version: ledger.version + 1,
+    origin: ledger.origin ?? attempt.token,
+    history,
+    triedVariables: sealed && { id: attempt.token, sealed },
+  }
 }
 
 function withLast(ledger: Ledger, change: Partial<Attempt>): Ledger {
@@ -135,7 +156,8 @@ export function endedAt(ledger: Ledger, endedAtMs: number, check?: Attempt['chec
 
 /** The running attempt has failed. */
 export function ended(ledger: Ledger, outcome: 'refused' | 'undone', why: string): Ledger {
-  return withLast(ledger, { outcome, why: why.slice(0, WHY_LENGTH_MAX) })
+  const { triedVariables: _, ...others } = ledger
+  return withLast(others, { outcome, why: why.slice(0, WHY_LENGTH_MAX) })
 }
 
 /** The running attempt is about to start this job. */
@@ -187,8 +209,11 @@ export function accepted(ledger: Ledger, terms: Terms): Ledger {
  * An unchanged cluster file counts, because the commands of its virtual IPs lie beside it, and so that a new machine need
  * not fetch an old release for it.
  */
-function withRelease(ledger: Ledger, { epoch, lacksMap, readsAllStates }: Terms): Ledger {
-  const { release, kind } = ledger.history.at(-1)!
+function withRelease(
+  { triedVariables, ...ledger }: Ledger,
+  { epoch, lacksMap, readsAllStates }: Terms,
+): Ledger {
+  const { release, kind, token } = ledger.history.at(-1)!
   // A second rollback goes further back, and not to the release that the first one has left.
   const keepsBefore = kind === 'rollback' || release === ledger.accepted
   const before = keepsBefore
@@ -198,6 +223,7 @@ function withRelease(ledger: Ledger, { epoch, lacksMap, readsAllStates }: Terms)
   const map = lacksMap ? undefined : ledger.map
   return {
     ...ledger,
+    ...(triedVariables?.id === token && { variables: triedVariables }),
     accepted: release,
     kept: [{ release, ...(before && { before }) }, ...others].slice(0, KEPT_MAX),
     map: epoch !== undefined && epoch >= (map?.epoch ?? 0) ? { release, epoch } : map,

@@ -7,6 +7,7 @@ import { OPERATIONS, type OperationName } from '../../admin/operations.ts'
 import type { TrafficCounts } from '../../admin/traffic-info.ts'
 import { AriesError, fromBody } from '../../base/errors.ts'
 import { adminTokens } from '../../base/keys.ts'
+import type { Values } from '../../base/project-variables.ts'
 import { Agent } from '../../base/undici.ts'
 import type { CommandMove } from '../../config/command-changes.ts'
 import type { BeforePlace } from '../../config/linked-folders.ts'
@@ -66,6 +67,16 @@ export interface MemberState {
   readonly releases: readonly string[]
   /** Always true. The `aries push` of 0.9.0 expects it, and otherwise refuses `push.before` and `push.check`. */
   readonly knowsPushCommands?: boolean
+  /** Absent: a running member of 0.9.0. */
+  readonly knowsVariables?: boolean
+}
+
+/** Names of variables of `aries env`. */
+export interface VariablesInfo {
+  /** The machine has its own value. */
+  readonly overriding: readonly string[]
+  /** The member lacks the key. */
+  readonly closed: readonly string[]
 }
 
 /** What a member that has no objection says of a release. */
@@ -154,6 +165,10 @@ export interface Steps {
   stage(input: OfPush & { terms?: Terms }): object
   unstage(input: OfPush): object
   traffic(input: OfPush): TrafficCounts & { isStaged: boolean; stopPhase?: StopPhase | undefined }
+  /** See `MemberVariables`, for these three. */
+  seal(input: { values: Values }): { sealed: Values }
+  variables(input: object): VariablesInfo
+  storedvariables(input: OfPush): { sealed: Values; closed: readonly string[] }
   /** The deleted files that a front still serves. */
   kept(input: object): { files: readonly string[] }
 }

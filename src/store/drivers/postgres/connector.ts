@@ -2,7 +2,9 @@ import pg from 'pg'
 import { followedValues } from '../../../base/environment-file.ts'
 import { AriesError } from '../../../base/errors.ts'
 import type { Logger } from '../../../base/log.ts'
+import { hideProjectVariables } from '../../../base/project-variables.ts'
 import { readText } from '../../../base/text.ts'
+import { type Login, passwordOf } from './password-file.ts'
 import { areShared, isPooled, type Pooling } from './pooler.ts'
 import { allowPlainText, plainTextWords } from './tls-offer.ts'
 import { type PostgresOptions, parsePostgresUrl, postgresDescription } from './url.ts'
@@ -12,7 +14,7 @@ const SHARED_CONNECTIONS =
 
 /** The members of `pg.Client` that its types do not have. */
 interface Internals {
-  password: (() => Promise<string>) | string | null
+  password: ((login: Login) => Promise<string | undefined>) | string | null
   readonly connection: NodeJS.EventEmitter & { readonly stream: { destroy(error: Error): void } }
 }
 
@@ -56,6 +58,7 @@ export class Connector {
     }
     this.Client = class extends pg.Client {
       constructor(config?: pg.ClientConfig, hostIndex?: number) {
+        using _ = hideProjectVariables()
         super({ ...config, ...settings(hostIndex) })
         add(this, hostIndex)
       }
@@ -145,6 +148,7 @@ export class Connector {
   #secure(client: Internals): void {
     const { passwordFile, channelBinding } = this.options
     if (passwordFile !== undefined) client.password = () => passwordIn(passwordFile)
+    client.password ??= passwordOf
     if (channelBinding === 'require') requireBinding(client)
   }
 

@@ -1,7 +1,9 @@
 /** Parses the parameters in the URL of a PostgreSQL store. */
+
 import { existsSync, readFileSync } from 'node:fs'
 import { isAbsolute } from 'node:path'
 import type { ConnectionOptions } from 'node:tls'
+import { ownEnvironment } from '../../../base/project-variables.ts'
 import { suggest } from '../../../base/suggest.ts'
 import { decodeText } from '../../../base/text.ts'
 
@@ -187,7 +189,7 @@ export interface PostgresOptions {
  */
 export function parsePostgresUrl(
   text: string,
-  variables: Variables = process.env,
+  variables: Variables = ownEnvironment(),
 ): PostgresOptions {
   const hosts = urlsOf(text).map((url) => {
     const names = addVariables(url, variables)

@@ -1,0 +1,27 @@
+/** What `aries env` refuses before it asks a cluster. */
+import t from 'tap'
+import { startAries } from '../../helpers/aries.ts'
+
+const env = (args: string, input = '') =>
+  startAries(['env', ...args.split(' '), '--admin', '127.0.0.1:1'], { input }).ended
+
+t.test('a value in the arguments is refused, and not repeated', async (t) => {
+  for (const args of ['set TOKEN=hunter2', 'set TOKEN hunter2', 'unset TOKEN=hunter2']) {
+    const { code, stderr } = await env(args)
+    t.equal(code, 2, args)
+    t.notMatch(stderr, /hunter2/)
+  }
+})
+
+t.test("Aries' own variables cannot be set", async (t) => {
+  t.match(await env('set ARIES_CLUSTER_KEY', 'a'), { code: 2, stderr: /belongs to Aries/ })
+})
+
+t.test('an import names the line that it cannot read', async (t) => {
+  t.match(await env('import -', 'A=1\nB="open\n'), {
+    code: 2,
+    stderr: /standard input:2: .*nothing is imported/,
+  })
+  t.match(await env('import -', '# nothing\n'), { code: 2, stderr: /has no variables/ })
+  t.match(await env('import no-such-file'), { code: 1, stderr: /no-such-file: / })
+})
