@@ -4,6 +4,7 @@ import { findPackageJSON } from 'node:module'
 import { basename, delimiter, dirname, join, relative, resolve } from 'node:path'
 import { AriesError } from '../base/errors.ts'
 import { ensureFolder } from '../base/files.ts'
+import { shellWord } from '../base/shell-word.ts'
 import { decodeText } from '../base/text.ts'
 import { startsAries } from '../config/own-start.ts'
 import { projectFileIn } from '../config/project.ts'
@@ -152,7 +153,7 @@ function commandsForProgram(folder: string): string[] {
   const has = dependenciesIn(folder)
   const byNpx = 'aries' in has || process.env['npm_command'] === 'exec'
   const aries = byNpx ? 'npx aries' : 'aries'
-  const more = byNpx && !('aries' in has) ? ` ${quoted(`aries@${ariesSource()}`)}` : ''
+  const more = byNpx && !('aries' in has) ? ` ${shellWord(`aries@${ariesSource()}`)}` : ''
   const lacksPackages = Object.keys(has).length > 0 && !existsSync(join(folder, 'node_modules'))
   return [
     ...changeFolder(folder),
@@ -177,7 +178,7 @@ async function commandsForProject(folder: string): Promise<string[]> {
   }
   const has = dependenciesIn(folder)
   const missing = [
-    ...('aries' in has ? [] : [quoted(`aries@${ariesSource()}`)]),
+    ...('aries' in has ? [] : [shellWord(`aries@${ariesSource()}`)]),
     ...(await loadPlatform()).missingPackages(has),
   ]
   return [
@@ -195,7 +196,7 @@ function dependenciesIn(folder: string): Readonly<Record<string, string>> {
 
 function changeFolder(folder: string): string[] {
   const folderPath = relative(process.cwd(), folder)
-  return folderPath === '' ? [] : [`  cd ${quoted(folderPath)}`]
+  return folderPath === '' ? [] : [`  cd ${shellWord(folderPath)}`]
 }
 
 function ignoresData(folder: string): boolean {
@@ -208,7 +209,7 @@ function nextCommands(folder: string): string[] {
   const has = dependenciesIn(folder)
   const missing = Object.entries({ ...wanted.dependencies, ...wanted.devDependencies })
     .filter(([name]) => !(name in has))
-    .map(([name, source]) => ` ${quoted(`${name}@${source}`)}`)
+    .map(([name, source]) => ` ${shellWord(`${name}@${source}`)}`)
   const first = [
     ...changeFolder(folder),
     ...(ignoresData(folder) ? [] : [`  printf '\\ndata/\\n' >> .gitignore`]),
@@ -226,8 +227,4 @@ function nextCommands(folder: string): string[] {
     '  node --test',
     '  npx aries dev      # then: curl http://127.0.0.1:8080/counter/a',
   ]
-}
-
-function quoted(text: string): string {
-  return /^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`
 }

@@ -1,5 +1,6 @@
 /** Reads a Procfile, by the grammar of Dokku. Pure. */
 import { AriesError } from '../base/errors.ts'
+import { shellWord } from '../base/shell-word.ts'
 
 export interface ProcessType {
   readonly line: number
@@ -48,5 +49,5 @@ function unquoted(command: string): string {
 
 function forSh(command: string): string {
   const needsBash = OF_BASH.test(unquoted(command)) || EXPANSION_OF_BASH.test(command)
-  return needsBash ? `bash -c '${command.replaceAll("'", "'\\''")}'` : command
+  return needsBash ? `bash -c ${shellWord(command)}` : command
 }

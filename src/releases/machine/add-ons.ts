@@ -1,7 +1,9 @@
 /** Finds native add-ons that were built for another platform. A module may load them only when a request needs them. */
 import { closeSync, openSync, readSync } from 'node:fs'
 import { join, posix } from 'node:path'
+import { shellWord } from '../../base/shell-word.ts'
 import { type Entry, isFile } from '../shared/manifest.ts'
+import { missingPackages } from './platform-packages.ts'
 
 const ELF_MACHINES: Readonly<Record<number, string>> = {
   3: 'ia32',
@@ -15,18 +17,52 @@ const ELF_MACHINES: Readonly<Record<number, string>> = {
 }
 const MACH_CPUS: Readonly<Record<number, string>> = { 7: 'x64', 12: 'arm64' }
 
-/** Says which add-on cannot run here. Packages often have a file or a sibling package for each platform, and need one. */
+/** Unlike `npm install`, it changes no other package, and takes a folder. */
+const ADD_FUNCTION =
+  'add() (mkdir -p "$1" && cd "$1" && tar -xzf "$(npm pack --silent "$2")" --strip-components=1 && rm ./*.tgz)'
+
+/** Says which native code cannot run here, with a cure that leaves the packages of the pushing computer working. */
 export function addOnProblem(folder: string, entries: readonly Entry[]): string | undefined {
-  const here = `${process.platform}-${process.arch}`
-  const addOns = entries
-    .filter((entry) => isFile(entry) && entry[0].endsWith('.node'))
-    .map(([path]) => ({ path, platform: platformOf(join(folder, path)) ?? here }))
-  for (const group of Map.groupBy(addOns, ({ path }) => packageOf(path)).values()) {
-    if (group.some(({ platform }) => `${here}-`.startsWith(`${platform}-`))) continue
-    const { path, platform } = group[0]!
-    return `${path}: this add-on is for ${platform}, and the machine is ${here}; install the packages for that platform, or list the package in .ariesignore if nothing loads it`
-  }
-  return undefined
+  const { platform, arch } = process
+  const here = `${platform}-${arch}`
+  const paths = entries.filter(isFile).map(([path]) => path)
+  const missing = missingPackages(folder, paths)
+  const siblings = [...new Set(missing.flatMap(({ installed }) => installed))]
+  const others = paths.filter((path) => !siblings.some((each) => path.startsWith(`${each}/`)))
+  const compiled = foreignAddOns(folder, others, here)
+  if (missing.length + compiled.length === 0) return undefined
+  const names = new Set(compiled.map(({ path }) => shellWord(packageOf(path))))
+  // The installers prebuild-install and node-pre-gyp read these.
+  const target = `npm_config_platform=${platform} npm_config_arch=${arch} npm_config_target_platform=${platform} npm_config_target_arch=${arch} npm_config_target_libc=glibc npm_config_update_binary=true`
+  const adding = [
+    `add the packages for ${here} beside your own, in the top folder of the project, and push again:`,
+    `  ${ADD_FUNCTION}`,
+    ...missing.map((each) => `  add ${shellWord(each.folder)} ${shellWord(each.spec)}`),
+  ]
+  const copying = [
+    'a package has room for one compiled add-on, so push a copy of the project:',
+    `  (copy=$(mktemp -d) && trap 'rm -rf "$copy"' EXIT && cp -a . "$copy" && cd "$copy" && ${target} npm rebuild ${[...names].join(' ')} && aries push)`,
+    `if a package offers no binary for ${here}, push from a computer of that kind, such as that of your CI`,
+  ]
+  return [
+    ...siblings.map((each) => `${each}: this package is not for ${here}, which the machine is`),
+    ...compiled.map(
+      (each) => `${each.path}: this add-on is for ${each.platform}, and the machine is ${here}`,
+    ),
+    ...(missing.length > 0 ? adding : []),
+    ...(compiled.length > 0 ? copying : []),
+    'if nothing on the machines loads such a package, list it in .ariesignore instead',
+  ].join('\n')
+}
+
+/** Packages often have a file or a sibling package for each platform, and need one. Only macOS loads fsevents. */
+function foreignAddOns(folder: string, paths: readonly string[], here: string) {
+  const addOns = paths
+    .filter((path) => path.endsWith('.node') && packageOf(path) !== 'fsevents')
+    .map((path) => ({ path, platform: platformOf(join(folder, path)) ?? here }))
+  return [...Map.groupBy(addOns, ({ path }) => packageOf(path)).values()]
+    .filter((group) => !group.some(({ platform }) => `${here}-`.startsWith(`${platform}-`)))
+    .map((group) => group[0]!)
 }
 
 function packageOf(path: string): string {

@@ -22,6 +22,7 @@ import { Problems } from '../../config/text/problems.ts'
 import type { ServingMember } from '../../member/release-follower.ts'
 import { openCommands } from '../../node/commands/guards.ts'
 import { missingPrograms } from '../../node/commands/missing-programs.ts'
+import { nodeVersionWarnings } from '../../node/commands/node-version.ts'
 import type { Choice, Ledger } from '../shared/ledger.ts'
 import { refuse } from '../shared/manifest.ts'
 import type { Findings } from '../shared/steps.ts'
@@ -112,6 +113,8 @@ async function examine(check: Check): Promise<Checked> {
       const open = openCommands(config, serving?.view.self.copies ?? [])
       if (open.length > 0) refuse(open.join('\n'))
     }
+    if (needsDeploy && !check.isRollback)
+      warnings.push(...(await nodeVersionWarnings(config, folder.pathOf(release))))
     if (needsDeploy || addsModules) warnings.push(...(await checkModules(config, check)))
     const why = serving ? undefined : await storeProblemOf(config, check.log)
     if (why !== undefined) refuse(`${machine.store ? machine.file : config.file}: store: ${why}`)
@@ -238,9 +241,12 @@ async function storeProblemOf({ store: url }: Config, log: Logger): Promise<stri
   }
 }
 
-async function checkModules(config: Config, { folder, release }: Check): Promise<string[]> {
+async function checkModules(
+  config: Config,
+  { folder, release, isRollback }: Check,
+): Promise<string[]> {
   const { addOnProblem } = await folder.summaryOf(release)
-  if (addOnProblem) refuse(addOnProblem)
+  if (addOnProblem && !isRollback) refuse(addOnProblem)
   const { file, host, classes, tasks, project, keys, codeStart, variables } = config
   // The command has run the build.
   const input = { file, host, classes, tasks, project: project && { ...project, build: undefined } }
