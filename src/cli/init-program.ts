@@ -69,6 +69,7 @@ export function programConfig(
     routes: [{ path: '/*', ...(web ? { command: web } : { respond: { status: 404 } }) }],
     ...(commands.size > 0 && { commands }),
     ...(Object.keys(push).length > 0 && { push }),
+    ...(before && { dev: { before: true } }),
   }
   // The store stays out of `data/`, which the program may use itself.
   const head = 'store: sqlite:../.aries/aries.db\nlisteners:\n  - { http: 127.0.0.1:8080 }\n'

@@ -20,6 +20,8 @@ import { remark } from '../terminal/output.ts'
 
 const STDERR = 2
 
+type Build = Omit<BuildCommand, 'watched'> & { readonly label?: string; readonly shown?: string }
+
 /** Returns undefined when the project cannot be built, and adds the reasons to `problems`. */
 export async function buildProject(
   project: Project,
@@ -60,17 +62,17 @@ export async function buildForPush(configFile: string): Promise<void> {
   if (build) await mustBuild(build)
 }
 
-async function mustBuild(build: Omit<BuildCommand, 'watched'>): Promise<void> {
-  const why = await runBuildCommand(build)
+export async function mustBuild(build: Build, signal?: AbortSignal): Promise<void> {
+  const why = await runBuildCommand(build, signal)
   if (why !== undefined) throw new AriesError('ARIES_E_CONFIG', why)
 }
 
 /** Runs the command in a shell. Returns why it failed. */
-export async function runBuildCommand(
-  { command, folder }: Omit<BuildCommand, 'watched'>,
+async function runBuildCommand(
+  { command, folder, label = 'building', shown = command }: Build,
   signal?: AbortSignal,
 ): Promise<string | undefined> {
-  remark(`building: ${command}`)
+  remark(`${label}: ${shown}`)
   // A bundler may write all variables into its output.
   const env = { ...process.env, ARIES_CLUSTER_KEY: undefined, PATH: pathFrom(folder) }
   const child = spawn(command, {
@@ -85,9 +87,9 @@ export async function runBuildCommand(
   signal?.addEventListener('abort', () => child.pid && signalGroup(child.pid, 'SIGKILL'))
   try {
     const [code, ended] = (await once(child, 'exit')) as [number | null, string | null]
-    return code === 0 ? undefined : `\`${command}\` ended with ${ended ?? `code ${code}`}`
+    return code === 0 ? undefined : `\`${shown}\` ended with ${ended ?? `code ${code}`}`
   } catch (error) {
-    return `\`${command}\` could not be started in ${folder}: ${(error as Error).message}`
+    return `\`${shown}\` could not be started in ${folder}: ${(error as Error).message}`
   }
 }
 

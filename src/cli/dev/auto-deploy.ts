@@ -139,6 +139,13 @@ export class AutoDeploy {
   async #isBuilt(changed: ReadonlySet<string>): Promise<boolean> {
     const config = this.#config!
     const { project } = config
+    const isOutput = (file: string): boolean => this.#commands?.isBuilt(file) === true
+    if (config.push.build && this.#commands && ![...changed].every(isOutput)) {
+      await this.#build.prepare(config, false)
+      await this.#watch.flush()
+      // This deploy takes the output along. A source that was saved meanwhile needs another.
+      for (const file of this.#pending) if (isOutput(file)) this.#pending.delete(file)
+    }
     if (!project) return true
     const built = await this.#build.run(project)
     // A build command may have written files that are watched. An unchanged result means that they are up to date.

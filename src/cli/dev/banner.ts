@@ -18,6 +18,8 @@ interface BannerInit {
   readonly taken: readonly Address[]
   readonly logFolder: string
   readonly readyMs: number
+  /** Commands go to the servers of the project unless they name this cluster. */
+  readonly hasServers?: boolean
 }
 
 export function bannerText(init: BannerInit): string {
@@ -26,7 +28,8 @@ export function bannerText(init: BannerInit): string {
   const admin = config.map.fronts[0] ?? config.map.nodes[0]!
   const flag = formatAddress(admin.host, admin.admin)
   const found = findConfig(process.cwd())
-  const isDefault = found === undefined ? flag === ADMIN_DEFAULT : found === config.file
+  const isDefault =
+    found === undefined ? flag === ADMIN_DEFAULT : found === config.file && !init.hasServers
   const option = isDefault ? '' : ` --admin ${flag}`
   return [
     `cluster ${config.map.cluster} serves${url ? ` at ${url}` : ''}, ready after ${(readyMs / 1000).toFixed(1)} s`,

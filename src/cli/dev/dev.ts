@@ -6,6 +6,7 @@ import { type Address, formatAddress, parseUpstream } from '../../base/address.t
 import { AriesError } from '../../base/errors.ts'
 import { ensureFolder } from '../../base/files.ts'
 import { collectAtRest } from '../../base/garbage.ts'
+import { sshDestinationsOf } from '../../config/admin.ts'
 import { loadConfig } from '../../config/load.ts'
 import { hideData } from '../../config/project.ts'
 import { DEV } from '../../config/running.ts'
@@ -122,6 +123,8 @@ export async function dev(options: DevOptions): Promise<number> {
       const { file } = config.project
       remark(`the project runs from its last build: ${formatFile(file)}`)
     }
+    const hasServers = (await sshDestinationsOf(config.file).catch(() => ['?'])).length > 0
+    if (hasServers) remark('the files describe servers, and run here on 127.0.0.1, without TLS')
     hideData(config.file)
     for (const warning of config.project?.warnings ?? []) remark(`warning: ${warning}`)
     if (await choosePorts(config, remark))
@@ -130,8 +133,9 @@ export async function dev(options: DevOptions): Promise<number> {
     const { free: upstreams, taken } = await demoUpstreams(config)
     const logFolder = join(dataFolder(config), 'logs')
     build = new ProjectBuild(remark, dataFolder(config))
-    const built = config.project && build.run(config.project)
     const isStopped = stopping.promise.then(() => true)
+    if (await Promise.race([build.prepare(config, true), isStopped])) return EXIT.ok
+    const built = config.project && build.run(config.project)
     // The build command may take longer than nodes are allowed to start, so it must finish first.
     if (config.project?.build && (await Promise.race([built, isStopped])) === true) return EXIT.ok
     const map = mapFile === undefined ? {} : { mapFile }
@@ -160,7 +164,7 @@ export async function dev(options: DevOptions): Promise<number> {
       await deploys.haveStarted()
       const readyMs = performance.now() - startedMs
       const { pids } = cluster
-      print(bannerText({ config, pids, upstreams, taken, logFolder, readyMs }))
+      print(bannerText({ config, pids, upstreams, taken, logFolder, readyMs, hasServers }))
       await built
       collectAtRest()
       const removeCrashHandler = restartAfterCrash(cluster, { restart })

@@ -2,10 +2,13 @@
 import { renameSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { ensureFolder } from '../../base/files.ts'
+import { shellWord } from '../../base/shell-word.ts'
+import { projectFolderOf } from '../../config/find.ts'
 import type { Project } from '../../config/project.ts'
+import type { Config } from '../../config/schema.ts'
 import { Problems } from '../../config/text/problems.ts'
 import { failingModule, failureFile, SHARED_BUNDLE } from '../../node/processes/project-module.ts'
-import { buildProject } from '../deploy/build-project.ts'
+import { buildProject, mustBuild } from '../deploy/build-project.ts'
 
 export class ProjectBuild {
   readonly #print: (line: string) => void
@@ -48,6 +51,18 @@ export class ProjectBuild {
     this.#text = bundle.text
     this.#write(bundle.text)
     return 'built'
+  }
+
+  /** Runs the commands with which a push begins. Throws if one fails. */
+  async prepare({ file, push: { build, before }, dev }: Config, isStart: boolean): Promise<void> {
+    const folder = projectFolderOf(file)
+    const { signal } = this.#closing
+    if (build) await mustBuild({ command: build, folder }, signal)
+    if (!isStart || !dev.before || !before) return
+    const command = typeof before === 'string' ? before : before.map(shellWord).join(' ')
+    // A list has the values of its variables, so only its program is named.
+    const shown = typeof before === 'string' ? before : before[0]!
+    await mustBuild({ command, folder, label: 'push.before', shown }, signal)
   }
 
   close(): void {

@@ -114,6 +114,8 @@ function isLocal(url: string): boolean {
   return upstream?.scheme === 'http' && !upstream.socketPath && isLoopback(upstream.host)
 }
 
+export const DEV_PORT_DEFAULT = 8080
+
 export const devSchema = z
   .strictObject({
     upstreams: z
@@ -125,6 +127,15 @@ export const devSchema = z
       .describe(
         'Upstreams that `aries dev` starts if nothing listens at their address: small demo servers that echo the request. It does not start your own servers.',
       ),
+    port: port
+      .default(DEV_PORT_DEFAULT)
+      .describe(
+        'In a project with `ssh`: the port at which `aries dev` serves the site, in place of 443 or 80.',
+      ),
+    before: z
+      .boolean()
+      .default(false)
+      .describe('Whether `aries dev` runs `push.before` when it starts, on this computer.'),
     restartCommands: z
       .boolean()
       .default(true)
