@@ -26,7 +26,7 @@ const pinSchema = z
 const lifecycleSchema = z
   .enum(['start-first', 'stop-first'])
   .describe(
-    'How a deploy or a move restarts an application of `workerFromNode` (docs/guides/applications.md). `start-first`: the new copy loads while the old copy serves. `stop-first`: the old copy exits first, and requests wait meanwhile. Default: `stop-first` if the class has `isolation: process` and all its routes have a constant `key`, otherwise `start-first`.',
+    'How a deploy or a move restarts an application of `workerFromNode` (docs/reference/node-applications.md). `start-first`: the new copy loads while the old copy serves. `stop-first`: the old copy exits first, and requests wait meanwhile. Default: `stop-first` if the class has `isolation: process` and all its routes have a constant `key`, otherwise `start-first`.',
   )
 
 export type Lifecycle = z.output<typeof lifecycleSchema>

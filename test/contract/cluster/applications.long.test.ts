@@ -9,8 +9,9 @@ import { until } from '../../helpers/until.ts'
 
 t.test('an application of the guide', async (t) => {
   const settings = manualProject(t, 'docs/guides/applications.md')
-  t.equal(settings.length, 3)
-  const [behind, worker, task] = settings
+  t.equal(settings.length, 2)
+  const [behind, task] = settings
+  const [worker] = manualProject(t, 'docs/reference/node-applications.md')
 
   const old = createServer((request, response) => {
     response.end(`of old, for ${String(request.headers['x-forwarded-for'])}`)
