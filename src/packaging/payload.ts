@@ -15,6 +15,9 @@ import type { Architecture } from './runtime.ts'
 /** Below the folder of a payload. In `node_modules`, `bin.js` does not look for newer sources. */
 export const ARIES = 'node_modules/aries'
 
+/** What the use of a clone may leave in its folders. All users of the machine can read the package. */
+const PRIVATE = '**/{.aries,.env*,.npmrc,.DS_Store,*.key}'
+
 interface Manifest {
   readonly name: string
   readonly version: string
@@ -31,7 +34,7 @@ export async function writePayload(folder: string, arch: Architecture, work: str
   const { version, files } = manifestIn(ROOT)
   const excluded = files.filter((each) => each.startsWith('!')).map((each) => each.slice(1))
   const filter = (path: string): boolean =>
-    !excluded.some((pattern) => matchesGlob(relative(ROOT, path), pattern))
+    ![PRIVATE, ...excluded].some((pattern) => matchesGlob(relative(ROOT, path), pattern))
   for (const path of ['package.json', 'README.md', 'LICENSE', ...files]) {
     if (!existsSync(join(ROOT, path))) continue
     cpSync(join(ROOT, path), join(aries, path), { recursive: true, filter })
@@ -52,7 +55,7 @@ async function installDependencies(aries: string, arch: Architecture, work: stri
   const options = [
     ['--os=linux', `--cpu=${arch}`, '--libc=glibc', '--omit=dev', '--include=optional'],
     ['--ignore-scripts', '--no-bin-links', '--install-strategy=hoisted', '--prefer-offline'],
-    ['--no-audit', '--no-engine-strict', '--prefix', work],
+    ['--no-audit', '--no-engine-strict'],
   ]
   await run('npm', ['ci', ...options.flat()], work)
   // It may have the addresses of this machine's registry.

@@ -32,7 +32,7 @@ export function runtimeOf(arch: Architecture): [node: Pinned, npm: Pinned] {
 /** Fetches the archive with the npm configuration of `work`, and resolves with its path there. */
 export async function fetchPinned(pinned: Pinned, work: string): Promise<string> {
   const { name, version, sha256 } = pinned
-  await run('npm', ['pack', `${name}@${version}`, '--prefer-offline', '--prefix', work], work)
+  await run('npm', ['pack', `${name}@${version}`, '--prefer-offline'], work)
   const file = join(work, `${name}-${version}.tgz`)
   if (hash('sha256', readFileSync(file)) === sha256) return file
   throw new Error(

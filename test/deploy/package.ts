@@ -126,9 +126,15 @@ await step('the archive runs without Node, also through a link', async (t) => {
     tar -xzf /opt/aries-*-linux-${process.arch}.tar.gz --strip-components=1; ln -s $PWD/bin/aries /srv/link`)
   t.equal(await debian.run('sudo -u nobody /srv/link --version'), version)
   t.equal(await debian.run('/srv/unpacked/libexec/node --version'), `v${devDependencies.node}`)
+  t.equal(
+    await debian.run(
+      'PATH=/srv/unpacked/libexec:$PATH; cd /srv; npx --call "echo it runs" 2>/dev/null',
+    ),
+    'it runs',
+  )
   t.match(await debian.run('cd /srv; ./link init project; cd project; ../link check'), /is valid/)
   const licenses = readFileSync(join(debian.root, 'srv/unpacked/LICENSES'), 'utf8')
-  for (const name of ['Aries', 'Node.js', 'acme-client', 'piscina', 'jose']) {
+  for (const name of ['Aries', 'Node.js', 'npm', 'acme-client', 'piscina', 'jose']) {
     t.match(licenses, new RegExp(`^${name} \\d`, 'm'), `the licence of ${name}`)
   }
 })
@@ -144,7 +150,7 @@ await step('installing starts nothing, and the shipped configuration serves', as
   t.equal((await debian.try('systemctl is-active aries')).stdout, 'inactive\n')
   t.equal(
     await debian.run(
-      'systemd-analyze verify aries{,-front@f2,-node@n1,-firewall@1}.service aries-firewall.socket 2>&1',
+      'systemd-analyze verify aries{,-front@f2,-node@n1,-firewall@1}.service aries-firewall.socket aries-backup.timer 2>&1',
     ),
     '',
   )
