@@ -124,6 +124,22 @@ Creates a configuration for one machine, a task, a worker and its test. Existing
 a folder with a wrangler file, creates only the configuration that runs its project in a cluster.`)
     .example('aries init visits', "aries init --command 'npm start'")
     .runs(async () => (await import('./init.ts')).init)
+  command(program, 'setup', 'make a machine ready for `aries push`, or upgrade its Aries')
+    .argument('[machine...]', 'as you name it to ssh (default: `ssh` of the configuration)')
+    .addOption(CONFIG)
+    .option(
+      '--domain <name>',
+      "serve this domain by HTTPS, and accept the terms of Let's Encrypt; may be repeated",
+      (name, before: string[] = []) => [...before, name],
+    )
+    .option('--dry-run', 'only check the machine, and show the plan')
+    .option('--downgrade', 'install this Aries although the machine has a newer one')
+    .addOption(JSON_OPTION)
+    .notes(`
+Installs this Aries on Debian or Ubuntu, makes the cluster key, starts a front and a node, and names the
+machine in config/aries.yaml. It checks first, and can always run again: docs/reference/setup.md.`)
+    .example('aries setup root@203.0.113.5 --domain shop.example', 'aries setup --dry-run')
+    .runs(async () => (await import('./setup.ts')).setup)
   command(program, 'dev', 'start the whole configured cluster on this machine')
     .addOption(CONFIG)
     .addOption(ENVIRONMENT)

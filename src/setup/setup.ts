@@ -9,6 +9,7 @@ import { readTextSync } from '../base/text.ts'
 import { GENERATED_MAP } from '../config/project.ts'
 import { ownBuild } from '../packaging/build.ts'
 import { assembleAries, discardAssembled, installAssembled } from '../packaging/install.ts'
+import { Ssh } from '../wire/ssh/ssh.ts'
 import { FACTS_SCRIPT, MARK, parseFacts } from './facts.ts'
 import { type Machine, type PlannedStep, planOf } from './plan.ts'
 import {
@@ -22,15 +23,6 @@ import {
 } from './project.ts'
 import type { Backup } from './restore.ts'
 
-/** The part of `cli/ssh/` that set-up uses. */
-export interface Shell {
-  readonly hostName: string
-  run(
-    command: readonly string[],
-    options: { as: 'root'; input?: Readable; onLine?: (line: string) => void },
-  ): Promise<{ code: number; stdout: string; stderr: string }>
-}
-
 export interface Request {
   readonly configFile: string
   /** Empty: those that the project names. */
@@ -40,7 +32,6 @@ export interface Request {
   readonly isDryRun: boolean
   /** The one to restore. `unlock` checks its passphrase, and resolves with the input of its step. */
   readonly backup?: (Backup & { unlock(): Promise<Readable> }) | undefined
-  readonly connect: (destination: string) => Promise<Shell>
   readonly onProgress: (words: string) => void
 }
 
@@ -68,22 +59,20 @@ export async function setUp(request: Request): Promise<Report> {
   if (destinations.length === 0)
     throw new AriesError('ARIES_E_USAGE', 'name the machine, as in `aries setup root@203.0.113.5`')
 
-  const shells = new Map<string, Shell>()
-  const namedHosts = await Promise.all(
-    named.map(async (each) => (await request.connect(each)).hostName),
-  )
+  const connections = new Map<string, Ssh>()
+  const namedHosts = await Promise.all(named.map(async (each) => (await Ssh.to(each)).hostName))
   const machines: Machine[] = []
   // One at a time, because `ssh` may ask questions.
   for (const destination of destinations) {
     onProgress(`checking ${destination}`)
-    const shell = await request.connect(destination)
-    shells.set(destination, shell)
+    const ssh = await Ssh.to(destination)
+    connections.set(destination, ssh)
     const askedMs = Date.now()
-    const output = await runScript(shell, FACTS_SCRIPT, {
+    const output = await runScript(ssh, FACTS_SCRIPT, {
       onLine: (line) => line === WAITING && onProgress(line),
     })
     const facts = parseFacts(output, askedMs, Date.now())
-    const { hostName } = shell
+    const { hostName } = ssh
     // Another port of that host may lead to another machine, so a bare one must have the very name.
     const isNamed = facts.cluster ? namedHosts.includes(hostName) : named.includes(destination)
     machines.push({ destination, facts, isNamed, addresses: await addressesOf(hostName) })
@@ -118,7 +107,7 @@ export async function setUp(request: Request): Promise<Report> {
       const input = step.name === 'restore' ? unlocked : undefined
       await carryOut(
         step,
-        shells.get(step.machine ?? '')!,
+        connections.get(step.machine ?? '')!,
         (words) => onProgress(`      ${words}`),
         input,
       )
@@ -142,7 +131,7 @@ export async function setUp(request: Request): Promise<Report> {
       title,
       ...(machine && { machine }),
     })),
-    urls: urlsOf(plan.project.config, shells.get(destinations[0]!)!.hostName),
+    urls: urlsOf(plan.project.config, connections.get(destinations[0]!)!.hostName),
     hasRelease: backup !== undefined || machines.some(({ facts }) => facts.hasRelease),
   }
 }
@@ -176,16 +165,16 @@ function urlsOf(config: ProjectFile, host: string): string[] {
 
 async function carryOut(
   step: PlannedStep,
-  shell: Shell,
+  ssh: Ssh,
   onLine: (line: string) => void,
   input?: Readable,
 ): Promise<void> {
   if ('write' in step) replaceFile(step.write)
   else if ('script' in step)
-    await runScript(shell, step.script, { args: step.args, onLine, ...(input && { input }) })
+    await runScript(ssh, step.script, { args: step.args, onLine, ...(input && { input }) })
   else {
     const root = (script: string, input?: Readable) =>
-      runScript(shell, script, input ? { input } : {})
+      runScript(ssh, script, input ? { input } : {})
     await assembleAries(root, step.install, onLine)
     if (step.check !== undefined) {
       await root(step.check).catch(async ({ message }: Error) => {
@@ -201,7 +190,7 @@ async function carryOut(
 }
 
 async function runScript(
-  shell: Shell,
+  ssh: Ssh,
   script: string,
   {
     args = [],
@@ -209,7 +198,7 @@ async function runScript(
   }: { args?: readonly string[]; input?: Readable; onLine?: (line: string) => void },
 ): Promise<string> {
   const whole = `set -e; umask 022; export LC_ALL=C PATH=/usr/sbin:/usr/bin:/sbin:/bin\n${LOCK}\n${script}`
-  const { code, stdout, stderr } = await shell.run(['sh', '-c', whole, 'sh', ...args], {
+  const { code, stdout, stderr } = await ssh.run(['sh', '-c', whole, 'sh', ...args], {
     as: 'root',
     ...options,
   })
