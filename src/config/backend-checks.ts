@@ -28,7 +28,7 @@ export class Backends {
   readonly #warnings: string[] = []
   readonly #used = new Set<string>()
   readonly #commands: Commands
-  /** The commands that routes and listeners use. */
+  /** The background processes, and the commands that routes and listeners use. */
   readonly commands = new Map<string, CommandConfig>()
 
   constructor(document: ConfigDocument) {
@@ -36,6 +36,11 @@ export class Backends {
     this.#commands = new Commands(document)
     for (const [path, value] of document.section('backends')) {
       const command = commandBackendSchema.safeParse(value).data
+      if (command?.count !== undefined && 'copies' in Object(value)) {
+        const words =
+          'cannot be used with `count`, the number in the whole cluster; remove one of them'
+        document.add([...path, 'copies'], words, 'key')
+      }
       const backend = command
         ? this.#commands.add(path[1], command, path)
         : (backendSchema.safeParse(value).data ?? { upstreams: [] })
@@ -44,6 +49,7 @@ export class Backends {
         backend: path[1],
       })
     }
+    for (const command of this.#commands.addBackground()) this.commands.set(command.name, command)
   }
 
   /** Read it after all routes and listeners. */

@@ -5,6 +5,7 @@ import { isWorkerName } from '../base/identity.ts'
 import { suggest } from '../base/suggest.ts'
 import type { ConfigDocument } from './document.ts'
 import { classSchema, type Near } from './schema/classes.ts'
+import { backgroundSchema } from './schema/command.ts'
 import { commandBackendSchema } from './schema/upstreams.ts'
 import type { ModuleName } from './schema.ts'
 import type { KeyPath } from './text/problems.ts'
@@ -28,6 +29,8 @@ export function checkClasses(document: ConfigDocument, known: KnownNames): void 
     const { pin } = commandBackendSchema.safeParse(backend).data ?? {}
     checkPin(document, pin, path, known)
   }
+  for (const [path, command] of document.section('commands'))
+    checkPin(document, backgroundSchema.safeParse(command).data?.pin, path, known)
   for (const [path, options] of document.section('classes')) {
     const [, name] = path
     const parsed = classSchema.safeParse(options).data

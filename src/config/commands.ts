@@ -5,7 +5,12 @@ import type { ConfigDocument } from './document.ts'
 import { projectFolderOf } from './find.ts'
 import { startsAries } from './own-start.ts'
 import { listOf } from './routes.ts'
-import { type CommandConfig, commandSchema } from './schema/command.ts'
+import {
+  backgroundSchema,
+  type CommandConfig,
+  commandLine,
+  commandSchema,
+} from './schema/command.ts'
 import type { CommandBackendSettings } from './schema/upstreams.ts'
 import type { Backend, WrittenRoute } from './schema.ts'
 import type { KeyPath } from './text/problems.ts'
@@ -50,6 +55,31 @@ export class Commands {
     } as Backend
   }
 
+  /** Registers the entries of `commands`. Call it after the backends. */
+  addBackground(): CommandConfig[] {
+    const document = this.#document
+    return document.section('commands').flatMap(([path, value]) => {
+      const [, name] = path
+      const line = commandLine.safeParse(value).data
+      const written = backgroundSchema.safeParse(line ? { command: line } : value).data
+      if (!written) return []
+      if (document.section('backends').some(([[, other]]) => other === name))
+        document.add(path, 'is also the name of a backend; rename one of them', 'key')
+      const { count, pin, ...settings } = written
+      const command: CommandConfig = {
+        ...commandSchema.parse(settings),
+        name,
+        count,
+        cwd: projectFolderOf(document.file),
+        pin: pin === undefined ? undefined : listOf(pin),
+        isBackground: true,
+      }
+      this.#check(command, path, line ? path : [...path, 'command'])
+      this.#all.set(name, command)
+      return command
+    })
+  }
+
   /** The name of the command that the route at `path` has itself. */
   nameAt(path: KeyPath): string {
     this.#names ??= this.#nameRoutes()
@@ -61,7 +91,8 @@ export class Commands {
    * So a name comes from the last route, which is the most general, and stays when routes before it come or change.
    */
   #nameRoutes(): Map<unknown, string> {
-    const taken = new Set<unknown>(this.#document.section('backends').map(([[, name]]) => name))
+    const named = [...this.#document.section('backends'), ...this.#document.section('commands')]
+    const taken = new Set<unknown>(named.map(([[, name]]) => name))
     const programs: { readonly name: string; readonly written: unknown }[] = []
     const names = new Map<unknown, string>()
     for (const [[, index], value] of this.#document.list('routes').toReversed()) {
@@ -79,18 +110,22 @@ export class Commands {
     return names
   }
 
-  #check({ command, cwd, env }: CommandConfig, path: KeyPath): void {
+  #check(
+    { command, cwd, env, isBackground }: CommandConfig,
+    path: KeyPath,
+    line: KeyPath = [...path, 'command'],
+  ): void {
     const document = this.#document
     if (this.#all.size === COMMANDS_MAX)
-      document.add([...path, 'command'], `is one too many: a cluster runs ${COMMANDS_MAX} commands`)
-    if (env && 'PORT' in env) {
+      document.add(line, `is one too many: a cluster runs ${COMMANDS_MAX} commands`)
+    if (env && 'PORT' in env && !isBackground) {
       const words = 'is set by Aries, to another port for each copy; remove it'
       document.add([...path, 'env', 'PORT'], words, 'key')
     }
     if (startsAries(command, cwd)) {
       const words =
-        'starts Aries itself, by its own words or by a script of package.json; name the program that listens on $PORT, such as `node server.js`'
-      document.add([...path, 'command'], words)
+        'starts Aries itself, by its own words or by a script of package.json; name your own program, such as `node server.js`'
+      document.add(line, words)
     }
   }
 }

@@ -28,7 +28,7 @@ export interface LinkedVerdict {
 /** Pure. */
 export function judgeLinkedFolders(
   folders: readonly LinkedFolder[],
-  { pin, copies }: Pick<CommandConfig, 'pin' | 'copies'>,
+  { pin, copies, count }: Pick<CommandConfig, 'pin' | 'copies' | 'count'>,
   { nodes, join }: Places,
 ): LinkedVerdict {
   const kinds = folders.map(kindOf)
@@ -38,10 +38,11 @@ export function judgeLinkedFolders(
   }
   const ids = new Set(pin ?? nodes.map(({ id }) => id))
   const mayGrow = pin === undefined && join !== undefined
-  const isAlone = !mayGrow && ids.size === 1 && copies === 1
+  const isAlone = !mayGrow && ids.size === 1 && (count ?? copies) === 1
+  const hasData = kinds.some((kind) => kind !== 'cache')
   const isSpread = mayGrow || new Set([...ids].map(machineOf)).size > 1
   return {
-    lifecycle: isAlone && kinds.some((kind) => kind !== 'cache') ? 'stop-first' : 'start-first',
+    lifecycle: count === 1 || (isAlone && hasData) ? 'stop-first' : 'start-first',
     divided: kinds.flatMap((kind, i) => (isSpread && kind === 'data' ? i : [])),
   }
 }
@@ -89,7 +90,7 @@ export function withLinkedFolders(
   return new Map(
     Array.from(commands, ([name, command]) => {
       const { lifecycle, divided } = judgeLinkedFolders(folders, command, map)
-      const cure = 'give the command one node with `pin` in a named backend'
+      const cure = `give the command one node with \`pin\`${command.isBackground ? '' : ' in a named backend'}`
       for (const i of divided)
         refuse(document, folders, i, `the copies of the command ${name}`, cure)
       return [name, { ...command, lifecycle: command.lifecycle ?? lifecycle }]

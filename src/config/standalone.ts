@@ -24,7 +24,7 @@ export function standaloneMap(
   settings: unknown = config.data,
 ): ConfigDocument | undefined {
   const isCluster =
-    ['map', PROJECT_SETTING, 'classes', 'schedules'].some(
+    ['map', PROJECT_SETTING, 'classes', 'commands', 'schedules'].some(
       (name) => config.setting(name) !== undefined,
     ) ||
     [...config.list('routes'), ...config.list('listeners'), ...config.section('backends')].some(

@@ -120,6 +120,8 @@ export const EXAMPLES: Readonly<Record<string, string>> = {
     'schedules:\n  nightly: { worker: ../workers/counter.ts, key: all, cron: 0 3 * * * }',
   'schedules.<name> with command':
     'schedules:\n  nightly: { command: node nightly.js, cron: 0 3 * * *, timeoutMs: 2h }',
+  'commands.<name>':
+    'commands:\n  clock: node clock.js\n  mailer: { command: node mailer.js, count: 4 }',
   calls: 'calls: { timeoutMs: 5s }',
   move: 'move: { turnBudgetMs: 5s }',
   deploy: 'deploy: { trialMs: 1m }',

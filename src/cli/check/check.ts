@@ -112,7 +112,9 @@ function tcpLines({ listeners }: Pick<Config, 'listeners'>): string[] {
 
 /** Leaves out the line of a command, because a list has the values of its variables. */
 function commandLines({ commands }: Pick<Config, 'commands'>): string[] {
-  return Array.from(commands?.values() ?? [], ({ name, copies, pin, lifecycle }) => {
+  return Array.from(commands?.values() ?? [], ({ name, copies, count: total, pin, lifecycle }) => {
+    if (total !== undefined)
+      return `the command ${name} has ${copiesText(total)} ${pin ? `on ${pin.join(' or ')}` : 'in the cluster'}, with ${lifecycle}`
     const where = pin?.join(' and on ') ?? 'each node'
     return `the command ${name} has ${copiesText(copies)} on ${where}, with ${lifecycle}`
   })

@@ -1,8 +1,9 @@
-/** A program that nodes run as it is, and that listens on `$PORT`. */
+/** A program that nodes run as it is: a server that listens on `$PORT`, or a background process. */
 import { z } from 'zod'
-import { id, integer, ms, oneOrMore } from './values.ts'
+import { id, integer, label, ms, oneOrMore } from './values.ts'
 
 const COPIES_MAX = 64
+const COUNT_MAX = 256
 const STOP_SIGNALS = ['SIGTERM', 'SIGINT', 'SIGQUIT', 'SIGHUP', 'SIGUSR1', 'SIGUSR2'] as const
 
 const argument = z
@@ -50,6 +51,11 @@ export const routeCommandKeys = {
 export const commandSchema = z.strictObject({
   ...routeCommandKeys,
   copies: integer(1, COPIES_MAX).default(1).describe('Copies of the program on each node.'),
+  count: integer(1, COUNT_MAX)
+    .optional()
+    .describe(
+      'Copies in the whole cluster, in place of `copies`. Each starts on the node where it costs least, and elsewhere when that node fails. With 1, two copies never run at once. Absent: each node runs `copies`.',
+    ),
   pin: oneOrMore(id, 1_000)
     .optional()
     .describe('The only nodes that run the program: one id, or a list. Default: all.'),
@@ -80,9 +86,38 @@ export const commandSchema = z.strictObject({
     .enum(['start-first', 'stop-first'])
     .optional()
     .describe(
-      '`start-first`: a new copy starts while the old copy serves. `stop-first`: all processes of the old copy have ended before the new copy starts, and requests wait meanwhile. Default: `stop-first` if the command has one copy in the cluster and `push.linkedFolders` has more than caches, otherwise `start-first`.',
+      '`start-first`: a new copy starts while the old copy serves. `stop-first`: all processes of the old copy have ended before the new copy starts, and requests wait meanwhile. Default: `stop-first` with `count: 1`, or if the command has one copy on one node and `push.linkedFolders` has more than caches, otherwise `start-first`.',
     ),
 })
+
+export const backgroundSchema = z.strictObject({
+  command: commandLine.describe(
+    'The program, such as `node mailer.js`. A string runs in a shell, and a list does not. It runs in the top folder of the project.',
+  ),
+  count: integer(0, COUNT_MAX)
+    .default(1)
+    .describe(
+      'Copies in the whole cluster. Each starts on the node where it costs least, and elsewhere when that node fails. With 1, two copies never run at once.',
+    ),
+  env: routeCommandKeys.env.describe(
+    'Further variables of the program. Absent: it has the variables of tasks.',
+  ),
+  pin: commandSchema.shape.pin,
+  stopSignal: commandSchema.shape.stopSignal.describe(
+    'The signal that the program of an old copy gets, once.',
+  ),
+  stopTimeoutMs: commandSchema.shape.stopTimeoutMs,
+  lifecycle: commandSchema.shape.lifecycle.describe(
+    '`start-first`: a new copy starts while the old copy runs. `stop-first`: all processes of the old copy have ended before the new copy starts. Default: `stop-first` with `count: 1`, otherwise `start-first`.',
+  ),
+})
+
+export const commandsSchema = z
+  .record(label, z.union([commandLine, backgroundSchema]))
+  .optional()
+  .describe(
+    'Background processes by name, such as the consumers of a queue. They have no port. A command line alone runs as exactly one copy in the cluster (docs/reference/commands.md).',
+  )
 
 export type CommandSettings = z.output<typeof commandSchema>
 
@@ -93,6 +128,8 @@ export interface CommandConfig extends Omit<CommandSettings, 'pin'> {
   readonly pin: readonly string[] | undefined
   /** Absolute path of the top of the project or release. */
   readonly cwd: string
+  /** It is an entry of `commands`, and has no port. */
+  readonly isBackground?: true
   /** The release on trial lacks the command, but fronts still send to it. */
   readonly isRemoved?: boolean
 }

@@ -21,7 +21,8 @@ const PARTS =
   /^(?:map|cloudflare|jobs\.folders\.\d+|(?:routes|listeners|classes|schedules)\.[^.]+\.(?:task|worker|files?|tryFiles))$/
 /** The other settings that name a file for the machines. */
 const FILES = /\.(?:ca|cert|basic\.file|errorPages\.[^.]+)$/
-const COMMANDS = /^(?:(?:routes|backends)\.[^.]+\.command|push\.before)(?:\.\d+)?$/
+const COMMANDS =
+  /^(?:(?:routes|backends|commands)\.[^.]+\.command|commands\.[^.]+|push\.before)(?:\.\d+)?$/
 /** A word of a command that is written as a path, as in `node dist/main.js`. */
 const PATH_WORD = /[^\s'"=;&|<>]*[./][^\s'"=;&|<>]*/g
 const PROGRAM = /\.(?:[cm]?[jt]sx?|jar|war|dll|wasm|phar|py|rb|sh)$/
@@ -94,9 +95,11 @@ export async function readProjectSettings(configFile: string): Promise<ProjectSe
   const own = validate(OWN_SETTINGS, document)
   if (!own || problems.count > 0) refuse(problems.toError().message)
   const linked = linkedPathsOf(own.push?.linkedFolders ?? [])
-  const hasCommands = [...document.list('routes'), ...document.section('backends')].some(
-    ([, each]) => 'command' in Object(each),
-  )
+  const hasCommands =
+    document.section('commands').length > 0 ||
+    [...document.list('routes'), ...document.section('backends')].some(
+      ([, each]) => 'command' in Object(each),
+    )
   // A shell or a script of package.json may start any package.
   const runsPrograms = hasCommands || own.push?.before !== undefined
   const usual = runsPrograms ? 'travel' : 'stay'
