@@ -645,6 +645,17 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
     ),
     errors: [...onNode, 'ARIES_E_CONFIG'],
   }),
+  restartCommand: operation({
+    http: 'POST /api/nodes/{id}/restart-command',
+    place: 'named-node',
+    does: 'Replaces the copies of a command on this node with new copies of the same code. Responds when these are ready.',
+    answers: answer<{ readonly copies: number }>('The number of new copies.'),
+    body: '{"command":"mailer"}',
+    params: ({ body }) => ({ command: String(body['command']).slice(0, 100) }),
+    errors: [...onNode, 'ARIES_E_NOT_REPLACED'],
+    timeoutMs: 600_000,
+    awaitsResponses: true,
+  }),
   restartFront: operation({
     http: 'POST /api/fronts/{id}/restart',
     place: 'member',

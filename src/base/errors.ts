@@ -452,7 +452,8 @@ const rows = {
   },
   ARIES_E_NOT_REPLACED: {
     status: 409,
-    means: 'A front could not hand over to a new process. The old process continues to serve.',
+    means:
+      'A front could not hand over to a new process, or the copies of a command could not be restarted. The old processes continue to serve.',
     todo: 'The message gives the reason, often the configuration or the new version. Fix it and try again.',
   },
   ARIES_E_TRIAL_RUNS: {

@@ -1,4 +1,4 @@
-/** Finds the commands with `stop-first` that a new configuration renames or moves. Pure. */
+/** Finds the commands that a new configuration renames, moves or only scales. Pure. */
 import { isDeepStrictEqual } from 'node:util'
 import { addressOf, nameOfRoute } from './routes.ts'
 import type { CommandConfig } from './schema/command.ts'
@@ -20,7 +20,19 @@ export function isRenamed(one: CommandIn, other: CommandIn): boolean {
   }
   if (has(one, other) || has(other, one) || !stopsFirst(one, other)) return false
   const lineOf = ({ config }: CommandIn): unknown => [config.command, config.env]
-  return [lineOf, entrancesOf].some((of) => isDeepStrictEqual(of(one), of(other)))
+  const marks = one.config.isBackground ? [lineOf] : [lineOf, entrancesOf]
+  return marks.some((of) => isDeepStrictEqual(of(one), of(other)))
+}
+
+/** Whether the running copies of one command can stay for the other. The default of `lifecycle` follows from their number. */
+export function isSameButForScale(one: CommandConfig | undefined, other: CommandConfig): boolean {
+  if (!one || (one.count === undefined) !== (other.count === undefined)) return false
+  const scale = { copies: 0, count: 0, ...(isScaled(one, other) && { lifecycle: 0 }) }
+  return isDeepStrictEqual({ ...one, ...scale }, { ...other, ...scale })
+}
+
+export function isScaled(one: CommandConfig, other: CommandConfig): boolean {
+  return one.copies !== other.copies || one.count !== other.count
 }
 
 function stopsFirst(...commands: CommandIn[]): boolean {
@@ -50,7 +62,7 @@ export function movedCommands(before: Config, now: Config): CommandMove[] {
     const old = commandsOf(before).find(
       (each) => each.config.name === name || isRenamed(each, fresh),
     )
-    if (!old || !pin || !stopsFirst(fresh)) return []
+    if (!old || !pin || !stopsFirst(fresh) || fresh.config.count !== undefined) return []
     const had = old.config.pin ?? before.map.nodes.map(({ id }) => id)
     return { name, from: had.filter((id) => !pin.includes(id)) }
   })

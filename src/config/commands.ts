@@ -123,8 +123,7 @@ export class Commands {
       document.add([...path, 'env', 'PORT'], words, 'key')
     }
     if (startsAries(command, cwd)) {
-      const words =
-        'starts Aries itself, by its own words or by a script of package.json; name your own program, such as `node server.js`'
+      const words = `starts Aries itself, by its own words or by a script of package.json; name the program${isBackground ? '' : ' that listens on $PORT'}, such as \`node server.js\``
       document.add(line, words)
     }
   }

@@ -32,10 +32,8 @@ export function judgeLinkedFolders(
   { nodes, join }: Places,
 ): LinkedVerdict {
   const kinds = folders.map(kindOf)
-  const machineOf = (id: string): string => {
-    const host = nodes.find((node) => node.id === id)?.host ?? id
-    return isLoopback(host) ? 'loopback' : plainHost(host)
-  }
+  const machineOf = (id: string): string =>
+    machineAt(nodes.find((node) => node.id === id)?.host ?? id)
   const ids = new Set(pin ?? nodes.map(({ id }) => id))
   const mayGrow = pin === undefined && join !== undefined
   const isAlone = !mayGrow && ids.size === 1 && (count ?? copies) === 1
@@ -45,6 +43,11 @@ export function judgeLinkedFolders(
     lifecycle: count === 1 || (isAlone && hasData) ? 'stop-first' : 'start-first',
     divided: kinds.flatMap((kind, i) => (isSpread && kind === 'data' ? i : [])),
   }
+}
+
+/** The same for the hosts of all members on one machine. */
+export function machineAt(host: string): string {
+  return isLoopback(host) ? 'loopback' : plainHost(host)
 }
 
 function kindOf(folder: LinkedFolder): 'cache' | 'shared' | 'data' {

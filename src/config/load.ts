@@ -194,7 +194,7 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
   }
   options.conversions?.push(...document.conversions, ...mapDocument.conversions)
   options.warnings?.push(...foreignWarnings, ...backends.warnings, ...userFiles.warnings)
-  const { key: _key, keyFile: _keyFile, ...settings } = parsed
+  const { key: _key, keyFile: _keyFile, commands: _commands, ...settings } = parsed
   const config: Config = {
     ...settings,
     push: { ...parsed.push, linkedFolders: linkedPathsOf(parsed.push.linkedFolders) },
@@ -357,11 +357,11 @@ function checkNodeless(document: ConfigDocument, mapFile: string): void {
     ...schedulesIn(document),
     ...document.section('backends'),
   ]
-  for (const [path, value] of users) {
-    const key = nodeKeyOf(Object(value))
+  for (const [path, value] of [...users, ...document.section('commands')]) {
+    const key = path[0] === 'commands' ? [] : nodeKeyOf(Object(value))
     if (key === undefined) continue
     const words = `needs a node, and ${formatFile(mapFile)} has none; add one under \`nodes\` there`
-    document.add([...path, key], words)
+    document.add([...path, key].flat(), words)
     return
   }
 }

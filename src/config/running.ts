@@ -10,6 +10,8 @@ export const DEV = 'ARIES_DEV'
 export const DEV_CODE = 'ARIES_DEV_CODE'
 /** Has the name of the command in the processes that a node starts for it. No member may start there. */
 export const IN_COMMAND = 'ARIES_COMMAND'
+/** Has a number that rises with each start of a command with `count: 1`. */
+export const FENCING_TOKEN = 'ARIES_FENCING_TOKEN'
 /** The file name that means standard output. Not in the schema, which shards do not load. */
 export const STDOUT = 'stdout'
 

@@ -12,7 +12,7 @@ import type { Project } from './project.ts'
 import { balanceSchema } from './schema/balance.ts'
 import { certificateSchema } from './schema/certificate.ts'
 import { type ClassConfig, classesSchema, resourcesSchema } from './schema/classes.ts'
-import type { CommandConfig } from './schema/command.ts'
+import { type CommandConfig, commandsSchema } from './schema/command.ts'
 import { accessLogSchema, frontSchema } from './schema/front.ts'
 import { healthSchema, outliersSchema } from './schema/health.ts'
 import { listenerSchema } from './schema/listeners.ts'
@@ -81,6 +81,7 @@ export const configSchema = z
         'Routes for HTTP requests. The first route that matches is used. Required if a listener accepts HTTP.',
       ),
     backends: backendsSchema,
+    commands: commandsSchema,
     cloudflare: z
       .string()
       .optional()
@@ -211,7 +212,7 @@ export type ModuleName = string
 export interface Config
   extends Omit<
     ConfigFile,
-    'map' | 'classes' | 'key' | 'keyFile' | 'routes' | 'listeners' | 'push'
+    'map' | 'classes' | 'commands' | 'key' | 'keyFile' | 'routes' | 'listeners' | 'push'
   > {
   readonly gossip: ConfigFile['gossip'] & { readonly preset: GossipPreset }
   routes: Route[]
@@ -259,7 +260,7 @@ export interface Config
   readonly project?: Project | undefined
   /** Task name → absolute path of its module. */
   readonly tasks: ReadonlyMap<ModuleName, string>
-  /** By name: the commands that routes and listeners use. */
+  /** By name: the background processes, and the commands that routes and listeners use. */
   readonly commands?: ReadonlyMap<string, CommandConfig>
   /** Worker class → its module and options. */
   readonly classes: ReadonlyMap<ModuleName, ClassConfig>

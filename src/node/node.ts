@@ -11,12 +11,7 @@ import { wasReleasedBy } from '../store/released.ts'
 import { delayOf, withoutOutput } from '../wire/copies.ts'
 import type { Peers } from '../wire/peers.ts'
 import type { DrainReport, NodeStatusInfo } from '../wire/rpc.ts'
-import {
-  commandFailures,
-  commandFigures,
-  commandNotes,
-  isStarting,
-} from './commands/command-notes.ts'
+import { commandFailures, commandFigures, commandNotes } from './commands/command-notes.ts'
 import { CopyRequests } from './copy-requests.ts'
 import type { NodeDeps, NodeInit } from './init.ts'
 import { recoveryFiles } from './ownership/recovery.ts'
@@ -283,7 +278,7 @@ export class Node {
         lease.trouble === undefined &&
         writeTest.refusal === undefined &&
         children.notes.length === 0 &&
-        !isStarting(copies) &&
+        !copies.isStarting &&
         (watch.note === undefined || children.hosts.hasRespondingSibling) &&
         minority === undefined &&
         otherStore === undefined &&
@@ -297,6 +292,7 @@ export class Node {
         ...children.notes,
         ...children.unloaded,
         ...commandNotes(copies, this.#config),
+        ...this.#parts.claimant.notes,
         watch.note,
         this.#parts.memory.note,
         this.#parts.scaler.note,

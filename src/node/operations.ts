@@ -113,6 +113,7 @@ const FUNCTIONS: NodeFunctions = {
     await restart()
     return {}
   },
+  restartCommand: async ({ copies }, { command }) => ({ copies: await copies.restart(command) }),
   undrain: async ({ node }) => {
     node.setFlags({ draining: false, cordoned: false })
     return {}

@@ -3,6 +3,7 @@ import type { WorkerId } from '../base/identity.ts'
 import { rendezvous } from '../base/rendezvous.ts'
 import { WARM_UP_MS_MAX, warmsUp } from '../base/warm-up.ts'
 import { hasStandby, longestTurnMs, mayStandBy } from '../config/classes.ts'
+import { machineAt } from '../config/linked-folders.ts'
 import type { Config } from '../config/schema.ts'
 import { bindOf, portsOf } from '../config/text/places.ts'
 import { ForcedOut } from '../gossip/forced-out.ts'
@@ -16,6 +17,7 @@ import type { SlowTurns } from '../wire/slow-turns.ts'
 import type { Tally } from '../wire/trial.ts'
 import { Admission } from './admission.ts'
 import { Applications } from './applications.ts'
+import { Claimant } from './commands/claimant.ts'
 import { Copies } from './commands/copies.ts'
 import { RelayProcess } from './commands/relay-process.ts'
 import { Deploy } from './deploy/deploy.ts'
@@ -213,10 +215,60 @@ export function nodeParts(
     finishTime,
     isPressed: () => memory.note !== undefined || sickLeave.isOut || admission.stopping,
   })
+  const lease: Lease = new Lease(
+    { store, log: log.child({ component: 'lease' }), world },
+    { node, leaseMs: started.host.leaseMs },
+    {
+      onLeaseExtended: (leftMs) => relay.extendLease(leftMs),
+      onLeaseGranted: (newIncarnation) => {
+        gossip.setMeta({ incarnation: newIncarnation })
+        // Workers that a host process holds under an older incarnation are void.
+        open.clear()
+        hosts.renew(newIncarnation)
+        jobs.onLeaseGranted()
+        scheduled.openAll()
+      },
+      onLeasePaused: () => {
+        jobs.onLeaseLost()
+        ownership.onLeaseLost()
+        void outage.watch()
+      },
+      onLeaseResumed: () => {
+        leaseHeartbeat.onLeaseResumed()
+        // Nodes that died during the outage could not be evicted.
+        for (const { id, role, state } of gossip.members()) {
+          if (role === 'node' && state === 'unreachable') evictUnreachable(id)
+        }
+      },
+      onLeaseLost: () => {
+        // The hosts must not acknowledge anything any more.
+        hosts.tellAll('fenced')
+        jobs.onLeaseLost()
+        open.clear()
+        gossip.setMeta({ incarnation: 0 })
+        ownership.onLeaseLost()
+      },
+      onLeaseRevoked: () => admission.set({ draining: true }),
+      onNodeReplaced: init.onNodeReplaced,
+    },
+  )
+  const claimant: Claimant = new Claimant(
+    {
+      store,
+      lease,
+      relay,
+      candidates: () => placer.candidates().filter(({ id }) => placer.exclusion(id) === undefined),
+      machineOf: (id) => machineAt(gossip.member(id)?.host ?? id),
+      log,
+      world,
+    },
+    node,
+  )
   const otherNameOf = (name: string) => copies.all.findLast((code) => code.name === name)?.otherName
   const copies: Copies = new Copies(
     {
-      runner: new PinGuard({ runner: relay, peers, member, clock }, { node, otherNameOf }),
+      runner: new PinGuard({ runner: claimant, peers, member, clock }, { node, otherNameOf }),
+      claimant,
       untilAnswer,
       finishTime,
       clock,
@@ -232,6 +284,7 @@ export function nodeParts(
         if (admission.draining) return 'drained'
         return admission.cordoned || sickLeave.isOut ? 'shunned' : 'good'
       },
+      isSick: () => sickLeave.isOut,
     },
   )
   const runningWork: RunningWork = new RunningWork(
@@ -276,43 +329,6 @@ export function nodeParts(
     },
   )
 
-  const lease: Lease = new Lease(
-    { store, log: log.child({ component: 'lease' }), world },
-    { node, leaseMs: started.host.leaseMs },
-    {
-      onLeaseExtended: (leftMs) => relay.extendLease(leftMs),
-      onLeaseGranted: (newIncarnation) => {
-        gossip.setMeta({ incarnation: newIncarnation })
-        // Workers that a host process holds under an older incarnation are void.
-        open.clear()
-        hosts.renew(newIncarnation)
-        jobs.onLeaseGranted()
-        scheduled.openAll()
-      },
-      onLeasePaused: () => {
-        jobs.onLeaseLost()
-        ownership.onLeaseLost()
-        void outage.watch()
-      },
-      onLeaseResumed: () => {
-        leaseHeartbeat.onLeaseResumed()
-        // Nodes that died during the outage could not be evicted.
-        for (const { id, role, state } of gossip.members()) {
-          if (role === 'node' && state === 'unreachable') evictUnreachable(id)
-        }
-      },
-      onLeaseLost: () => {
-        // The hosts must not acknowledge anything any more.
-        hosts.tellAll('fenced')
-        jobs.onLeaseLost()
-        open.clear()
-        gossip.setMeta({ incarnation: 0 })
-        ownership.onLeaseLost()
-      },
-      onLeaseRevoked: () => admission.set({ draining: true }),
-      onNodeReplaced: init.onNodeReplaced,
-    },
-  )
   const storeHealth = new StoreHealth({ lease, writeTest, clock })
   const isStopping = (): boolean => admission.stopping
   const outage = new StoreOutage({ lease, membership: gossip, peers, world, isStopping })
@@ -611,6 +627,7 @@ export function nodeParts(
     open,
     children,
     copies,
+    claimant,
     relay,
     storeCheck,
     lease,

@@ -290,8 +290,8 @@ export interface Store extends JobStore {
   /** Writes data that needs room, and keeps none of it. Rejects when the store does not take it. */
   testWrite?(): Promise<void>
 
-  /** Texts beside the state: the cluster and the addresses of its nodes. See `src/node/ownership/enter-store.ts`. */
-  notes(): Promise<ReadonlyMap<string, string>>
+  /** Texts beside the state: the cluster and the addresses of its nodes. See `src/node/ownership/enter-store.ts`. `only`: the name of the one that is needed. */
+  notes(only?: string): Promise<ReadonlyMap<string, string>>
   /** Replaces the note `before` (undefined: none). False when the current note is another one. */
   note(name: string, text: string, before: string | undefined): Promise<boolean>
 

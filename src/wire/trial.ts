@@ -270,6 +270,8 @@ export interface TrialInfo extends Plan {
   readonly awaitsFronts?: boolean
   /** What the new code has hardly met. */
   readonly unseen: readonly string[]
+  /** The commands without a port, of which a trial judges only crashes and memory. */
+  readonly background?: readonly string[]
   /** Workers that stay with the new code after an undo. */
   readonly staying: StayingWorkers
   /** Workers whose databases the new code migrates for good, although they can return to the old code. */
@@ -360,6 +362,8 @@ export interface CommandFacts {
   readonly stopsFirst: boolean
   /** Only the old code has copies on the node. */
   readonly hasMovedAway?: boolean
+  /** It has no port, and so no requests. */
+  readonly isBackground?: boolean
 }
 
 /** What a node knows when it has started the new code. */

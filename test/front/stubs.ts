@@ -36,7 +36,7 @@ export function testConfig(parts: Record<string, unknown>): Config {
   })
   const { key, keyFile: _keyFile, ...settings } = file
   return {
-    ...(settings as typeof settings & Pick<Config, 'routes' | 'listeners' | 'push'>),
+    ...(settings as typeof settings & Pick<Config, 'routes' | 'listeners' | 'push' | 'commands'>),
     keys: [key].flat().filter((each) => each !== ''),
     keyFile: undefined,
     gossip: { preset: 'local' },

@@ -1,6 +1,7 @@
 import { addressesArea } from './addresses-area.ts'
 import type { SimArea } from './area.ts'
 import { copiesArea } from './copies/area.ts'
+import { countedArea } from './counted/area.ts'
 import { gainArea } from './gain/area.ts'
 import { gossipArea } from './gossip-area.ts'
 import {
@@ -32,6 +33,7 @@ export const areas: readonly SimArea[] = [
   ...scriptedAreas,
   pushesArea,
   copiesArea,
+  countedArea,
   addressesArea,
   healthyArea,
   hoursArea,

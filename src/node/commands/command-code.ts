@@ -3,6 +3,7 @@ import { dirname, join } from 'node:path'
 import { isRenamed } from '../../config/command-changes.ts'
 import { devNodeOf } from '../../config/command-line.ts'
 import { type ProbeTerms, probeTermsOf } from '../../config/command-probes.ts'
+import { FENCING_TOKEN } from '../../config/running.ts'
 import type { CommandConfig } from '../../config/schema/command.ts'
 import type { Config } from '../../config/schema.ts'
 import { type CopyInfo, withOutput } from '../../wire/copies.ts'
@@ -33,16 +34,18 @@ export interface CodeSource {
 }
 
 export class CommandCode {
-  readonly config: CommandConfig
+  /** Only the number of its copies changes. */
+  config: CommandConfig
   readonly generation: number
   /** Empty if the command does not run on this node. */
-  readonly seats: readonly Seat[]
+  seats: readonly Seat[] = []
   /** Whether the code is being taken back, or is replaced by a rollback. */
   isUrgent = (): boolean => false
   /** The name of the program before or after a rename. Routes of that name reach its copies, too. */
   otherName: string | undefined
   readonly #deps: SeatDeps
   readonly #node: string
+  readonly #isDev: boolean
   readonly #source: CodeSource
   /** Why its first copies must not be open to other machines. */
   readonly #guard: string | undefined
@@ -60,8 +63,9 @@ export class CommandCode {
 
   constructor(deps: SeatDeps, { node, isDev }: CommandPlace, source: CodeSource) {
     const { config, generation, all, isNew } = source
-    this.#deps = deps
+    this.#deps = { ...deps, log: deps.log.child({ command: config.name, generation }) }
     this.#node = node
+    this.#isDev = isDev
     this.#source = source
     this.#guard = isNew && !isDev ? guardOf(all, config.name) : undefined
     this.#isNew = isNew && !isDev
@@ -70,17 +74,51 @@ export class CommandCode {
     this.#periodMs = deps.clock.nowMs()
     this.config = config
     this.generation = generation
-    const copies = (config.pin?.includes(node) ?? true) ? config.copies : 0
-    const length = isDev ? Number(devNodeOf(config, all.map) === node) : copies
-    const own = { ...deps, log: deps.log.child({ command: config.name, generation }) }
-    this.seats = Array.from(
-      { length },
-      (_, seat) =>
-        new Seat(own, seat, (end, hasHung) => {
-          this.#crashes.push({ ...end, seat, hasHung, atMs: deps.clock.nowMs() })
+    this.arrange([])
+  }
+
+  /** Whether its seats follow the claims of the node. */
+  get isCounted(): boolean {
+    return this.config.count !== undefined && !this.#isDev
+  }
+
+  /** Whether two of its copies must never run at once in the cluster. */
+  get isSingle(): boolean {
+    return this.isCounted && this.config.count === 1 && this.config.lifecycle === 'stop-first'
+  }
+
+  /** Whether each copy that it wants here has been ready. */
+  get hasStarted(): boolean {
+    return this.seats.every(({ hasBeenReady, isWanted }) => hasBeenReady || !isWanted)
+  }
+
+  /** For the same code with new copies. */
+  get source(): CodeSource {
+    return { ...this.#source, config: this.config, isNew: false }
+  }
+
+  /** Adds the missing seats, and removes those that are no longer wanted and empty. `claimed`: the indexes that the node has. */
+  arrange(claimed: readonly number[]): void {
+    const indexes = new Set(this.#indexes(claimed))
+    for (const seat of this.seats) seat.isWanted = indexes.delete(seat.index)
+    const added = Array.from(
+      indexes,
+      (seat) =>
+        new Seat(this.#deps, seat, (end, hasHung) => {
+          this.#crashes.push({ ...end, seat, hasHung, atMs: this.#deps.clock.nowMs() })
           if (this.#crashes.length > CRASHES_MAX) this.#crashes.shift()
         }),
     )
+    this.seats = [...this.seats.filter(({ isWanted, copy }) => isWanted || copy), ...added]
+  }
+
+  #indexes(claimed: readonly number[]): readonly number[] {
+    const { pin, copies, count = copies } = this.config
+    if (this.#isDev)
+      return count > 0 && devNodeOf(this.config, this.#source.all.map) === this.#node ? [0] : []
+    if (pin && !pin.includes(this.#node)) return []
+    if (this.isCounted) return claimed.filter((index) => index < count)
+    return Array.from({ length: count }, (_, index) => index)
   }
 
   get name(): string {
@@ -151,16 +189,19 @@ export class CommandCode {
     return this.#tallyOf(sum)
   }
 
-  /** `current`: the configuration that the node has now, which may name further secrets. */
-  start(seat: Seat, current: Pick<Config, 'secretVariables'>): void {
+  /** `current`: the configuration that the node has now, which may name further secrets. See `CopyStart` for the rest. */
+  start(seat: Seat, current: Pick<Config, 'secretVariables'>, followsUncounted: boolean): void {
     const { config } = this
     const { all } = this.#source
     const { release, jobs } = all
     const secretVariables = [all, current].flatMap((each) => each.secretVariables ?? [])
     const file = join(dirname(jobs.output), 'commands', `${this.#node}-${this.name}-${seat.index}`)
+    // Elsewhere, the store gives the token.
+    const token = this.#isDev && config.count === 1 && { [FENCING_TOKEN]: String(Date.now()) }
     seat.start({
       config,
-      env: commandEnvironment({ ...all, secretVariables }, config),
+      env: { ...commandEnvironment({ ...all, secretVariables }, config), ...token },
+      ...(this.isSingle && { needsLease: true, otherName: this.otherName, followsUncounted }),
       openFailure: this.#guard && !seat.hasBeenReady ? openWords(this.#guard) : undefined,
       probe: this.#probe,
       isNew: this.#isNew && !seat.hasBeenReady,

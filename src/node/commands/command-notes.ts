@@ -5,14 +5,6 @@ import type { Config } from '../../config/schema.ts'
 import type { Copies } from './copies.ts'
 import { openCommands } from './guards.ts'
 
-/** Whether the first copies of the node are starting. The node is not ready meanwhile. */
-export function isStarting(copies: Copies): boolean {
-  return [...copies.accepted.codes.values()].some(
-    (code) =>
-      copies.isWanted(code) && code.seats.some((seat) => !seat.hasBeenReady && !seat.failure),
-  )
-}
-
 export function commandNotes(copies: Copies, config: Config): string[] {
   const { codes, codeRelease } = copies.accepted
   const delays = copies.infos.flatMap(({ command, delay, state }) => {
@@ -24,7 +16,7 @@ export function commandNotes(copies: Copies, config: Config): string[] {
     ([name, code]) => !copies.next && !isDeepStrictEqual(code.config, config.commands?.get(name)),
   )
   return [
-    ...(isStarting(copies) ? ['the copies of its commands are starting'] : []),
+    ...(copies.isStarting ? ['the copies of its commands are starting'] : []),
     ...new Set(delays),
     ...[...codes.values()].flatMap(({ warning }) => warning ?? []),
     ...(process.env[DEV] === '1' ? [] : openCommands(config, copies.infos)),

@@ -28,12 +28,13 @@ export class CommandRollout {
   }
 
   get facts(): CommandFacts[] {
-    return this.#fresh.map(({ name, names, seats }) => ({
+    return this.#fresh.map(({ name, names, seats, config }) => ({
       name,
       copies: seats.length,
       isAdded: !this.#old.some((old) => names.includes(old.name)),
       hasMovedAway: !seats[0] && this.#old.some((old) => names.includes(old.name) && old.seats[0]),
       stopsFirst: this.#copies.stopsFirst(name),
+      ...(config.isBackground && { isBackground: true }),
     }))
   }
 
@@ -123,8 +124,9 @@ export class CommandRollout {
     const copies = this.#copies
     const isOver = (): boolean => copies.next !== this.#next || !this.#isWanted()
     const failure = (): string | undefined => this.#fresh.find((code) => code.failure)?.failure
+    const isPlacing = copies.watchPlacing()
     const isReady = (code: CommandCode): boolean =>
-      !copies.isWanted(code) || code.seats.every(({ hasBeenReady }) => hasBeenReady)
+      !isPlacing(code) && (!copies.isWanted(code) || code.hasStarted)
     await copies.until(() => this.#fresh.every(isReady) || isOver() || failure() !== undefined)
     if (this.#fresh.every(isReady) && (copies.next === this.#next || this.#fresh.length === 0))
       return

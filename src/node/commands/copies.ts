@@ -3,15 +3,20 @@
  * deploying: it starts what is missing, closes what is no longer wanted, and tells the fronts.
  */
 import { isDeepStrictEqual } from 'node:util'
+import { AriesError } from '../../base/errors.ts'
 import type { FinishTime } from '../../base/finish-time.ts'
 import type { Logger } from '../../base/log.ts'
 import { type Clock, sleep, type TimerHandle } from '../../base/world.ts'
+import { isSameButForScale, isScaled } from '../../config/command-changes.ts'
+import type { CommandConfig } from '../../config/schema/command.ts'
 import type { Config } from '../../config/schema.ts'
 import type { CopiesQuestion, CopyInfo, CopyList, ListedCopy } from '../../wire/copies.ts'
 import type { Tally } from '../../wire/trial.ts'
 import { FIRST_GENERATION } from '../processes/code-images.ts'
 import { GENERATIONS_MAX, GRACE_MS } from '../running-work/old-processes.ts'
 import { AskingFronts } from './asking-fronts.ts'
+import type { Claimant } from './claimant.ts'
+import type { Wish } from './claims.ts'
 import { closingStep } from './closing.ts'
 import { type CodeSource, CommandCode, type CommandPlace } from './command-code.ts'
 import type { CopyRunner } from './relay-process.ts'
@@ -27,6 +32,8 @@ const HURRIED_MS = 3_000
 
 export interface CopiesDeps {
   readonly runner: CopyRunner
+  /** Absent: no command with a `count` gets a copy. */
+  readonly claimant?: Claimant
   readonly untilAnswer: SeatDeps['untilAnswer']
   readonly finishTime: Pick<FinishTime, 'endOf' | 'deadlineOf'>
   readonly clock: Clock
@@ -40,6 +47,8 @@ interface CopiesInit extends CommandPlace {
   readonly config: () => Config
   /** `shunned`: other nodes should get the requests. `drained`: and the copies should end if other nodes have some. */
   readonly standing: () => 'good' | 'shunned' | 'drained'
+  /** The copies of commands with a `count` should move to other nodes. */
+  readonly isSick?: () => boolean
 }
 
 /** The commands of one deploy. */
@@ -69,6 +78,8 @@ export class Copies {
   readonly #all = new Set<CommandCode>()
   /** A later deploy may bring such a command back under another name. */
   readonly #removed = new Map<string, CommandCode>()
+  /** The code whose copies `restart` is replacing. */
+  readonly #replaced = new Set<CommandCode>()
   /** Set while the node is drained: the first version of the list that says so, and the commands that have left. */
   #drain: { readonly version: number; readonly left: Set<string> } | undefined
   /** `leaving` is like a drain. From `ending` on, no copy is wanted. */
@@ -78,6 +89,8 @@ export class Copies {
   #deadlineMs = Number.POSITIVE_INFINITY
   #timer: TimerHandle | undefined
   #agedMs = 0
+  /** Set until the first copies have started. Later copies, which other nodes hand over, do not make the node unready. */
+  #awaitsClaims: ((code: CommandCode) => boolean) | undefined
 
   constructor(deps: CopiesDeps, init: CopiesInit) {
     this.#deps = deps
@@ -106,6 +119,49 @@ export class Copies {
     }
   }
 
+  /** Whether the first copies of the node are starting. The node is not ready meanwhile. */
+  get isStarting(): boolean {
+    return this.accepted.codes.values().some((code) => {
+      if (!this.isWanted(code) || (code.isCounted && !this.#awaitsClaims)) return false
+      return (
+        this.#awaitsClaims?.(code) || code.seats.some((seat) => !seat.hasBeenReady && !seat.failure)
+      )
+    })
+  }
+
+  /** What the commands with a `count` ask of the claims. */
+  get wishes(): Wish[] {
+    const counted = this.all.filter(({ isCounted }) => isCounted)
+    return Array.from(
+      Map.groupBy(counted, ({ name }) => name),
+      ([command, codes]) => {
+        const leading = codes.filter((code) => this.#isLeading(code))
+        const seats = codes.flatMap((code) => code.seats)
+        const newest = leading.at(-1)
+        return {
+          command,
+          count: Math.max(0, ...leading.map(({ config }) => config.count!)),
+          pin: newest?.config.pin,
+          isSingle: codes.some((code) => code.isSingle && (code === newest || code.hasCopies)),
+          busy: seats.flatMap(({ copy, index }) => (copy ? index : [])),
+          ready: seats.flatMap(({ isReady, index }) => (isReady ? index : [])),
+        }
+      },
+    )
+  }
+
+  get isLeaving(): boolean {
+    return this.#isDrained || this.#init.isSick?.() === true
+  }
+
+  get isStopping(): boolean {
+    return this.#phase !== 'running'
+  }
+
+  get isDeploying(): boolean {
+    return this.next !== undefined
+  }
+
   /** Whether a deploy or the end of the node waits for the responses of an old copy. */
   get isWaiting(): boolean {
     return this.finishing.responses > 0 && (this.next?.isSwitched === true || this.#isDrained)
@@ -114,7 +170,9 @@ export class Copies {
   start(): void {
     this.accepted = { ...this.accepted, codeRelease: this.#init.config().codeRelease }
     this.#phase = 'running'
+    this.#awaitsClaims = this.watchPlacing()
     this.round()
+    this.#deps.claimant?.begin(this)
   }
 
   codeOf(source: CodeSource): CommandCode {
@@ -144,10 +202,45 @@ export class Copies {
     const { name } = code
     const { accepted, next } = this
     if (this.#phase === 'ending' || this.#drain?.left.has(name)) return false
+    if (this.#replaced.has(code)) return !this.stopsFirst(name)
     const [old, fresh] = [code.among(accepted.codes), code.among(next?.codes)]
     if (code !== old && code !== fresh) return false
     if (fresh === undefined || fresh === old || !this.stopsFirst(name)) return true
     return next!.isSwitched === (code === fresh)
+  }
+
+  /** Returns a test of whether a deploy has to wait on for the claims of its code. */
+  watchPlacing(): (code: CommandCode) => boolean {
+    const { clock, claimant } = this.#deps
+    const sinceMs = clock.nowMs()
+    return (code) => {
+      const { name: command, count = 0, pin } = code.config
+      if (!code.isCounted || !this.#isLeading(code)) return false
+      return claimant?.isPlacing({ command, count, pin }, sinceMs) === true
+    }
+  }
+
+  /** Replaces the copies of an accepted command as a deploy would. Resolves with their number. If a new one fails, the old ones stay. */
+  async restart(name: string): Promise<number> {
+    const { codes } = this.accepted
+    const old = codes.get(name)
+    if (!old) throw new AriesError('ARIES_E_BAD_REQUEST', `there is no command "${name}"`)
+    if (this.next || this.#replaced.values().some((code) => code.name === name))
+      throw new AriesError(
+        'ARIES_E_NOT_REPLACED',
+        'another push, a deploy or a restart is under way',
+      )
+    const fresh = this.codeOf(old.source)
+    codes.set(name, fresh)
+    this.#replaced.add(old)
+    await this.until(() => fresh.hasStarted || fresh.failure !== undefined || !this.isWanted(fresh))
+    const { failure } = fresh
+    if (failure === undefined) await this.untilKnown()
+    else if (codes.get(name) === fresh) codes.set(name, old)
+    this.#replaced.delete(old)
+    await this.untilKnown()
+    if (failure !== undefined) throw new AriesError('ARIES_E_NOT_REPLACED', failure)
+    return fresh.seats.length
   }
 
   answer(question: CopiesQuestion): Promise<CopyList> {
@@ -192,6 +285,7 @@ export class Copies {
     await this.untilKnown()
     const hasLeft = (code: CommandCode): boolean => this.#drain?.left.has(code.name) === true
     await this.until(() => !this.all.some((code) => hasLeft(code) && code.hasCopies))
+    await this.#untilHandedOver()
     const staying = this.all.filter((code) => this.isWanted(code) && code.seats.length > 0)
     return [...new Set(staying.map(({ name }) => name))]
   }
@@ -205,10 +299,24 @@ export class Copies {
 
   /** Resolves when all copies have ended. `isHurried`: their responses get only some seconds. */
   async end(isHurried: boolean): Promise<void> {
-    if (this.#phase === 'leaving' && !isHurried) await this.untilKnown()
+    if (this.#phase === 'leaving' && !isHurried)
+      await Promise.all([this.untilKnown(), this.#untilHandedOver()])
     this.#phase = 'ending'
     if (isHurried) this.#deadlineMs = this.#deps.clock.nowMs() + HURRIED_MS
     await this.until(() => !this.all.some(({ hasCopies }) => hasCopies))
+    await this.#deps.claimant?.end()
+  }
+
+  /** Resolves when other nodes have the copies of the commands with a `count`, as far as they take them. */
+  #untilHandedOver(): Promise<void> {
+    const { clock, claimant } = this.#deps
+    const sinceMs = clock.nowMs()
+    const isMoving = ({ config: { name: command, pin, startTimeoutMs }, seats }: CommandCode) =>
+      seats.some(({ isWanted }) => !isWanted) ||
+      claimant?.expectsTaker({ command, pin }, sinceMs, startTimeoutMs)
+    return this.until(
+      () => !this.#isDrained || this.#phase === 'ending' || !this.all.some(isMoving),
+    )
   }
 
   /** Cheap to call often. */
@@ -219,6 +327,7 @@ export class Copies {
       for (const code of codes.values()) this.#all.add(code)
     this.#followDrain()
     for (const code of this.#all) this.#advance(code)
+    if (!this.isStarting) this.#awaitsClaims = undefined
     this.#age()
     this.#fronts.publish(this.#list())
     // Fronts count the work of a copy by the version in which the copy has changed.
@@ -229,6 +338,18 @@ export class Copies {
     }
     if (this.#isDrained) this.#drain ??= { version: this.#fronts.version, left: new Set() }
     this.#schedule()
+  }
+
+  /** Whether the claims of its command follow this code. New code without a running predecessor gets them before its turn. */
+  #isLeading(code: CommandCode): boolean {
+    if (this.isWanted(code)) return true
+    const isRival = (other: CommandCode): boolean => other.name === code.name && other.isCounted
+    const isComing = this.next?.codes.get(code.name) === code && !this.next.isSwitched
+    return (
+      isComing &&
+      !this.isStopping &&
+      !this.othersOf(code).some((other) => isRival(other) && this.isWanted(other))
+    )
   }
 
   #age(): void {
@@ -265,7 +386,7 @@ export class Copies {
     )
   }
 
-  /** Added and removed commands take effect at once. Another line, or the command of another release, needs a deploy. */
+  /** Added, removed and scaled commands take effect at once. Another line, or the command of another release, needs a deploy. */
   #followConfig(): void {
     const config = this.#init.config()
     const { codes, generation, codeRelease } = this.accepted
@@ -273,18 +394,28 @@ export class Copies {
       if (!config.commands?.has(name) && codes.delete(name)) this.#removed.set(name, code)
     if (config.codeRelease !== codeRelease) return
     for (const [name, command] of config.commands ?? []) {
-      const known = codes.get(name)?.config
+      const code = codes.get(name)
+      if (code && isScaled(code.config, command) && isSameButForScale(code.config, command))
+        this.#scale(code, command)
+      const known = code?.config
       const isChanged = this.#init.isDev && !isDeepStrictEqual(known, command)
       const source = { config: command, generation, all: config, isNew: config.isNew === true }
       if ((!known || isChanged) && !command.isRemoved) codes.set(name, this.codeOf(source))
     }
   }
 
+  #scale(code: CommandCode, config: CommandConfig): void {
+    code.config = config
+    for (const { copy } of code.seats)
+      if (copy) this.#deps.claimant?.setNeedsLease(copy.id, code.isSingle)
+  }
+
   /** The last copies of a command stay. Each front sees the drains of two nodes in some order, so one of them stays. */
   #followDrain(): void {
     if (!this.#isDrained) this.#drain = undefined
     if (!this.#drain || !this.#fronts.haveSeen(this.#drain.version)) return
-    for (const { name, config } of this.#all) {
+    for (const { name, config, isCounted } of this.#all) {
+      if (isCounted) continue
       // A push or a rollback may move a command here, and the copies elsewhere then end.
       if (config.pin?.every((id) => id === this.#init.node)) this.#drain.left.delete(name)
       else if (this.#fronts.isServedElsewhere(name)) this.#drain.left.add(name)
@@ -292,12 +423,16 @@ export class Copies {
   }
 
   #advance(code: CommandCode): void {
+    const { name, isCounted } = code
     const isWanted = this.isWanted(code)
+    code.arrange((isCounted && this.#deps.claimant?.indexesOf(name, this.stopsFirst(name))) || [])
+    const followsUncounted = code.among(this.accepted.codes)?.isCounted === false
     for (const seat of code.seats) {
       const { copy } = seat
-      if (!isWanted) this.#close(code, seat)
+      if (!isWanted || !seat.isWanted) this.#close(code, seat)
       else if (copy) copy.unwantedMs = copy.closedMs = copy.countedFrom = undefined
-      else if (seat.isDue && !this.#hasPredecessor(code)) code.start(seat, this.#init.config())
+      else if (seat.isDue && !this.#hasPredecessor(code))
+        code.start(seat, this.#init.config(), followsUncounted)
     }
     const isInUse = [this.accepted, this.next].some((set) => set?.codes.get(code.name) === code)
     if (!isInUse && !code.hasCopies) this.#all.delete(code)
@@ -309,15 +444,18 @@ export class Copies {
 
   #close(code: CommandCode, seat: Seat): void {
     const { copy } = seat
-    if (copy?.state === 'starting') seat.stop()
+    const isIdle = copy?.state === 'ready' && code.config.isBackground
+    if (copy?.state === 'starting' || isIdle) seat.stop()
     if (copy?.state !== 'ready') return
     const nowMs = this.#deps.clock.nowMs()
     // The time for responses counts from the beginning of a stop, as the limit of a service manager does.
     copy.unwantedMs ??= this.#leftMs ?? nowMs
     const others = this.othersOf(code)
-    const isAwaited = this.stopsFirst(code.name) && others.some((other) => this.isWanted(other))
+    const isMoving = !seat.isWanted && code.isSingle && seat.index === 0
+    const isAwaited =
+      isMoving || (this.stopsFirst(code.name) && others.some((other) => this.isWanted(other)))
     const isLast = this.#phase === 'ending' && !this.#drain?.left.has(code.name)
-    const isAccepted = this.accepted.codes.get(code.name) === code
+    const isAccepted = this.accepted.codes.get(code.name) === code || this.#replaced.has(code)
     const isUrgent = code.isUrgent() || Number.isFinite(this.#deadlineMs)
     // Its successor cannot start before the copies of earlier deploys have ended.
     const isEarly = others.some((other) => other.hasCopies && !this.isWanted(other))
@@ -351,20 +489,21 @@ export class Copies {
   }
 
   #list(): Omit<CopyList, 'version' | 'network'> {
-    const copies = this.all.flatMap((code) =>
+    const servers = this.all.filter(({ config }) => !config.isBackground)
+    const copies = servers.flatMap((code) =>
       code.seats.flatMap((seat) => (seat.isReady ? this.#listed(code, seat) : [])),
     )
     // New code that fails to start is given up, and the accepted code then serves again.
     const hasFailed = ({ failure }: Seat, code: CommandCode): boolean =>
       failure !== undefined && (code.among(this.accepted.codes) ?? code) === code
     const namesWith = (holds: typeof hasFailed): string[] =>
-      this.all
+      servers
         .filter((code) => this.isWanted(code) && code.seats.some((seat) => holds(seat, code)))
         .flatMap(({ names }) => names)
     // The node may be restarting, and can return only when its copies have ended.
     const ending =
       this.#phase === 'ending'
-        ? this.all.flatMap(({ name, hasCopies }) => (hasCopies ? name : []))
+        ? servers.flatMap(({ name, hasCopies }) => (hasCopies ? name : []))
         : []
     return {
       relayPort: this.#deps.runner.port,

@@ -66,7 +66,7 @@ export class RelayProcess {
     return pid ? [{ role: 'relay', pid, port, generation: 1, restarts: this.#restarts }] : []
   }
 
-  /** The rest of the node's lease. At its end, the relay kills the jobs that need it. */
+  /** The rest of the node's lease. At its end, the relay kills the jobs and copies that need it. */
   get leaseMs(): number {
     return Math.max(0, this.#leaseUntilMs - machineMs())
   }
@@ -110,6 +110,11 @@ export class RelayProcess {
   /** `how` completes "the copy". */
   kill(id: string, how: string): void {
     this.#child?.tell('killCopy', { id, how })
+  }
+
+  /** See `CopyStart`. */
+  setNeedsLease(id: string, needsLease: boolean): void {
+    this.#child?.tell('needsLease', { id, needsLease })
   }
 
   signal(job: string, signal: NodeJS.Signals): void {

@@ -53,6 +53,8 @@ export class Seat {
   /** Set while the last start has failed. */
   failure: CopyEnd | undefined
   hasBeenReady = false
+  /** False: the command has fewer copies now, or this one moves to another node. */
+  isWanted = true
   readonly #deps: SeatDeps
   readonly #onCrash: (end: CopyEnd, hasHung: boolean) => void
   readonly #backoff = new Backoff(RESTART_TIMES)

@@ -288,7 +288,9 @@ export class Course {
   #enter(stage: Stage): void {
     const isJudged = stage === 'accepted' && isTrial(this.#info)
     const unseen = isJudged ? this.#verdict.unseen(this.#release) : []
-    this.#info = { ...this.#info, stage, unseen }
+    const judged = isJudged ? this.#release.commands : []
+    const background = judged.flatMap(({ name, isBackground }) => (isBackground ? name : []))
+    this.#info = { ...this.#info, stage, unseen, ...(background.length > 0 && { background }) }
     this.#stageMs = 0
     this.#stageTimes = { beganMs: this.#runningMs }
   }

@@ -1,6 +1,7 @@
 /**
  * Holds back the start of a pinned copy with `stop-first` while a node outside its `pin` has a copy of the program. The node
- * asks the others itself, so this also holds in an undo, and for a node that catches up alone.
+ * asks the others itself, so this also holds in an undo, and for a node that catches up alone. A command with a
+ * `count` has claims instead, and needs this only in the change that gives it `count: 1`.
  */
 import { type Clock, sleep } from '../../base/world.ts'
 import type { Member } from '../../member/member.ts'
@@ -48,8 +49,10 @@ export class PinGuard implements CopyRunner {
   }
 
   start(start: CopyStart, events: CopyEvents): void {
-    const { lifecycle, pin } = start.config
-    if (lifecycle === 'stop-first' && pin) void this.#startAlone(start, events)
+    const { lifecycle, pin, count } = start.config
+    const isGuarded =
+      count === undefined ? lifecycle === 'stop-first' && pin : start.followsUncounted
+    if (isGuarded) void this.#startAlone(start, events)
     else this.#deps.runner.start(start, events)
   }
 
@@ -89,7 +92,7 @@ export class PinGuard implements CopyRunner {
 
   /** `heardMs`: since when each node has been silent. */
   async #copiesElsewhere(
-    { name, pin }: CopyStart['config'],
+    { name, pin, count }: CopyStart['config'],
     heardMs: Map<string, number>,
   ): Promise<{ node: string; state?: CopyInfo['state'] }[]> {
     const { peers, member, clock } = this.#deps
@@ -97,7 +100,12 @@ export class PinGuard implements CopyRunner {
     const asked = member.gossip.members().filter(({ id, role, state, boot }) => {
       // Just after its start, a node has not heard of the others.
       const mayRun = state === 'alive' || state === 'suspect' || boot === 0
-      return role === 'node' && mayRun && id !== this.#init.node && !pin!.includes(id)
+      return (
+        role === 'node' &&
+        mayRun &&
+        id !== this.#init.node &&
+        (count !== undefined || !pin!.includes(id))
+      )
     })
     const answers = asked.map(async ({ id: node, state }) => {
       const lastMs = heardMs.getOrInsert(node, clock.nowMs())

@@ -33,15 +33,16 @@ export function progressText(info: TrialInfo): string {
 }
 
 export function acceptedLines(info: TrialInfo): string[] {
-  const { generation, durationMs, unseen } = info
+  const { generation, durationMs, unseen, background = [] } = info
   const nodes = presentNodes(info).join(', ')
   const accepted = `the new code is accepted on ${nodes} (generation ${generation}) after a trial of ${formatQuantity(durationMs, 'ms')}`
-  return unseen.length === 0
-    ? [accepted]
-    : [
-        accepted,
-        `the trial may have missed faults, because the new code handled ${unseen.join(', ')}`,
-      ]
+  const missed = `the trial may have missed faults, because the new code handled ${unseen.join(', ')}`
+  const unjudged = `the trial has judged only the crashes and the memory of ${background.join(', ')}: it cannot see the work of a command without a port`
+  return [
+    accepted,
+    ...(unseen.length > 0 ? [missed] : []),
+    ...(background.length > 0 ? [unjudged] : []),
+  ]
 }
 
 export function undoneLines(info: TrialInfo, finding: Finding): string[] {

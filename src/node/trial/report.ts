@@ -69,8 +69,8 @@ export function unseenOf(
   const rare = groups.filter((group) => group.new.turns < SEEN_TURNS_MIN)
   const texts = [
     ...[...classes, ...tasks].flatMap((name) => (isSilent(name) ? `no event for ${name}` : [])),
-    ...commands.flatMap(({ name }) =>
-      isSilent(name, true) ? `no request to the command ${name}` : [],
+    ...commands.flatMap(({ name, isBackground }) =>
+      !isBackground && isSilent(name, true) ? `no request to the command ${name}` : [],
     ),
     ...rare.map((group) => {
       const { turns } = group.new

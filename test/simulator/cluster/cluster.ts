@@ -315,7 +315,7 @@ function configOf(
   if (hasAllEvents) files.set('queue', QUEUE_FILE)
   const schedule = { key: LARGE_KEY, name: SCHEDULE, rule: { everyMs: 1_000 } }
   return {
-    ...(parsed as typeof parsed & Pick<Config, 'routes' | 'listeners' | 'push'>),
+    ...(parsed as typeof parsed & Pick<Config, 'routes' | 'listeners' | 'push' | 'commands'>),
     keys: [],
     keyFile: undefined,
     gossip: { preset: 'local' },

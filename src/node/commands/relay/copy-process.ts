@@ -15,6 +15,8 @@ import { freePort, isRefusing, readinessOf, whyNotListening } from './readiness.
 import type { CopyEvents, CopyStart } from './relay-ipc.ts'
 
 const READY_POLL_MS = { connection: 25, path: 100 }
+/** A background process is ready when it has run for so long. */
+const BACKGROUND_READY_MS = 3_000
 /** From this time on, the node says why a copy is not ready. */
 const DELAYED_MS = 5_000
 /** A ready copy that has refused so many connections in a row has ended its server, as under a program that watches files. */
@@ -31,7 +33,7 @@ interface CopyProcessDeps {
   /** Whether another copy has been given the port. */
   readonly isTaken: (port: number) => boolean
   /** Resolves when the node knows the port of the relay, which fronts need to reach the copy. */
-  readonly listening: Promise<void>
+  readonly listening: Promise<void> | undefined
 }
 
 export class CopyProcess {
@@ -40,6 +42,8 @@ export class CopyProcess {
   port = 0
   /** Set while the copy takes connections. */
   address: Address | undefined
+  /** See `CopyStart`. */
+  needsLease: boolean
   readonly #deps: CopyProcessDeps
   readonly #start: CopyStart
   readonly #output: CopyOutput
@@ -48,10 +52,12 @@ export class CopyProcess {
   #isWide = false
   /** And no firewall of Aries closes its port. */
   #isOpen = false
+  #isKilled = false
 
   constructor(deps: CopyProcessDeps, start: CopyStart) {
     this.#deps = deps
     this.#start = start
+    this.needsLease = start.needsLease === true
     this.#output = new CopyOutput(deps.outbox, start)
     void this.#run()
       .catch((error: Error) => this.#fail(`could not be started: ${error.message}`))
@@ -66,9 +72,22 @@ export class CopyProcess {
     this.#over.abort()
   }
 
-  /** The node has found that the copy hangs, so it would not act on its stop signal. */
+  /** Ends the copy at once, also while it has time to stop. */
   kill(how: string): void {
-    this.#output.remark(`the copy ${how}`)
+    if (!this.#isKilled) this.#output.remark(`the copy ${how}`)
+    this.#kill()
+  }
+
+  /** The lease of the node has ended. */
+  fence(): void {
+    if (!this.needsLease) return
+    this.#fail('was killed, because its node could not renew its lease in the store', true)
+    this.#kill()
+  }
+
+  #kill(): void {
+    this.#isKilled = true
+    this.program?.signal('SIGKILL')
     void this.program?.end()
     this.stop()
   }
@@ -80,6 +99,7 @@ export class CopyProcess {
     const program = await this.#spawn()
     if (!program) return
     this.program = program
+    if (this.#isKilled) this.#kill()
     if (groupFile) recordGroup(groupFile, program.pid)
     this.#deps.events.started({ id, pid: program.pid, port: this.port })
     void program.exited.then(({ exitCode, signal, cause }) => {
@@ -95,7 +115,7 @@ export class CopyProcess {
       timeoutMs: config.stopTimeoutMs,
       onTimeout: () =>
         this.#output.remark('the copy is killed, because it still runs after stopTimeoutMs'),
-      port: this.port,
+      ...(this.port > 0 && { port: this.port }),
     })
     if (groupFile) forgetGroup(groupFile)
     await program.closeOutput()
@@ -118,18 +138,14 @@ export class CopyProcess {
 
   /** Undefined: the copy was stopped meanwhile. */
   async #spawn(): Promise<Program | undefined> {
-    const { command, cwd, env: own = {} } = this.#start.config
+    const { command, cwd, env: own = {}, isBackground } = this.#start.config
     const problem = await programProblem(command, { cwd, env: this.#start.env })
     if (problem !== undefined) throw new Error(problem)
-    while (this.port === 0) {
-      const port = await freePort()
-      if (!this.#deps.isTaken(port)) this.port = port
-    }
-    await this.#deps.firewall.close(this.port)
-    if (this.#start.wasOpen) this.#judgePort(true)
+    if (!isBackground) await this.#takePort()
     if (this.#over.signal.aborted) return undefined
-    const withPort = (text: string): string => text.replaceAll(PORT, String(this.port))
-    const env = { ...this.#start.env, PORT: String(this.port) } as NodeJS.ProcessEnv
+    const env = { ...this.#start.env } as NodeJS.ProcessEnv
+    if (!isBackground) env['PORT'] = String(this.port)
+    const withPort = (text: string): string => text.replaceAll(PORT, env['PORT'] ?? '')
     for (const name of Object.keys(own)) env[name] = withPort(env[name]!)
     const argv = argvOf(typeof command === 'string' ? command : command.map(withPort))
     // Hosts have the same score. Without it, they would all be killed before a copy that leaks.
@@ -137,8 +153,21 @@ export class CopyProcess {
     return Program.start(start, (stream, chunks) => this.#output.read(stream, chunks))
   }
 
+  async #takePort(): Promise<void> {
+    while (this.port === 0) {
+      const port = await freePort()
+      if (!this.#deps.isTaken(port)) this.port = port
+    }
+    await this.#deps.firewall.close(this.port)
+    if (this.#start.wasOpen) this.#judgePort(true)
+  }
+
   async #watch(): Promise<void> {
     const { signal } = this.#over
+    if (this.#start.config.isBackground) {
+      await sleep(BACKGROUND_READY_MS, undefined, { signal })
+      return this.#deps.events.ready({ id: this.#start.id, host: '' })
+    }
     const host = await this.#untilReady()
     signal.throwIfAborted()
     const address = { host, port: this.port }

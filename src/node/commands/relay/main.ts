@@ -64,10 +64,10 @@ async function listen(place: ListenPlace): Promise<void> {
   node.tell('listening', { port })
 }
 
-/** Other nodes may now run the jobs. The node itself may be stopped and not notice. */
+/** Other nodes may now run the jobs and single copies. The node itself may be stopped and not notice. */
 function fence(): void {
   leaseEnd = undefined
-  for (const job of jobs.values()) job.fence()
+  for (const each of [...copies.values(), ...jobs.values()]) each.fence()
 }
 
 const methods = {
@@ -77,8 +77,14 @@ const methods = {
   },
   startCopy: ({ copy, place }: { copy: CopyStart; place: ListenPlace }) => {
     const isTaken = (port: number): boolean => copies.values().some((each) => each.port === port)
-    listening ??= listen(place)
+    if (!copy.config.isBackground) listening ??= listen(place)
     copies.set(copy.id, new CopyProcess({ events, outbox, firewall, isTaken, listening }, copy))
+    if (!leaseEnd) fence()
+  },
+  needsLease: ({ id, needsLease }: { id: string; needsLease: boolean }) => {
+    const copy = copies.get(id)
+    if (copy) copy.needsLease = needsLease
+    if (!leaseEnd) fence()
   },
   killCopy: ({ id, how }: { id: string; how: string }) => copies.get(id)?.kill(how),
   startJob: ({ job }: { job: JobStart }) => {

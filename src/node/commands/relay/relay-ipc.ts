@@ -22,6 +22,12 @@ export interface CopyStart {
   readonly openFailure?: string | undefined
   /** The last copy has failed in that way. This one starts only if its port is closed. */
   readonly wasOpen?: boolean
+  /** It is a single copy, which other nodes may start when the lease of the node expires, so it must have ended by then. */
+  readonly needsLease?: boolean
+  /** The name of the command before or after a rename. */
+  readonly otherName?: string | undefined
+  /** It is a single copy that replaces copies without a claim, which may still run on other nodes. */
+  readonly followsUncounted?: boolean
 }
 
 export interface CopyEnd {

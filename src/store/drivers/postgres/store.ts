@@ -201,7 +201,7 @@ const FREE_CONNECTIONS = {
         - count(*) FILTER (WHERE datname = current_database())
     ) AS free FROM pg_stat_activity`,
 }
-const NOTES = { text: 'SELECT name, value FROM aries_meta' }
+const NOTES = { text: 'SELECT name, value FROM aries_meta WHERE name = coalesce($1, name)' }
 const ADD_NOTE = {
   text: `INSERT INTO aries_meta SELECT $1, $2 WHERE ${DURABLE} ON CONFLICT DO NOTHING RETURNING name`,
 }
@@ -367,8 +367,8 @@ export class PostgresStore implements Store {
     return this.#session.use(testWrite)
   }
 
-  async notes(): Promise<ReadonlyMap<string, string>> {
-    const rows = await this.#session.query(NOTES, [])
+  async notes(only?: string): Promise<ReadonlyMap<string, string>> {
+    const rows = await this.#session.query(NOTES, [only ?? null])
     return new Map(rows.map((row) => [String(row['name']), String(row['value'])]))
   }
 

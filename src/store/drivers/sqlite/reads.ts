@@ -61,7 +61,7 @@ export class Reads {
     this.#nodes = db.prepare(
       'SELECT *, abs(lease_until_ms) - ? AS lease_left_ms FROM aries_nodes ORDER BY id',
     )
-    this.#notes = db.prepare('SELECT name, value FROM aries_meta')
+    this.#notes = db.prepare('SELECT name, value FROM aries_meta WHERE name = coalesce(?, name)')
     this.#active = db.prepare(
       "SELECT 1 FROM aries_nodes WHERE id = ? AND incarnation = ? AND status = 'active'",
     )
@@ -103,8 +103,10 @@ export class Reads {
     return this.#nodes.all(Date.now()).map(toNode)
   }
 
-  notes(): ReadonlyMap<string, string> {
-    return new Map(this.#notes.all().map((row) => [String(row['name']), String(row['value'])]))
+  notes(only?: string): ReadonlyMap<string, string> {
+    return new Map(
+      this.#notes.all(only ?? null).map((row) => [String(row['name']), String(row['value'])]),
+    )
   }
 
   isActive(node: string, incarnation: Incarnation): boolean {

@@ -123,8 +123,8 @@ export class SqliteStore implements Store {
     await this.#send({ writes: [{ name: 'testWrite' satisfies keyof Writes, args: [] }] })
   }
 
-  async notes(): Promise<ReadonlyMap<string, string>> {
-    return this.#read('notes')
+  async notes(only?: string): Promise<ReadonlyMap<string, string>> {
+    return this.#read('notes', only)
   }
 
   async note(name: string, text: string, before: string | undefined): Promise<boolean> {
