@@ -133,6 +133,7 @@ a folder with a wrangler file, creates only the configuration that runs its proj
       (name, before: string[] = []) => [...before, name],
     )
     .option('--dry-run', 'only check the machine, and show the plan')
+    .option('--restore <file>', 'put this file of `aries backup` onto a bare machine')
     .option('--downgrade', 'install this Aries although the machine has a newer one')
     .addOption(JSON_OPTION)
     .notes(`
@@ -453,6 +454,30 @@ A front hands its listening sockets to a new process, and its clients move to th
 docs/reference/front-restart.md. One with virtual IPs is drained first, if another can take them.`)
     .example('aries restart n1 f1')
     .runs(async () => (await import('./restart.ts')).restart)
+  command(
+    program,
+    'backup',
+    'fetch the store, the key and the running release into one encrypted file',
+  )
+    .addOption(CONFIG)
+    .option(
+      '-o, --output <file>',
+      'write this file (default: a new one in ~/aries-backups)',
+      writableFile,
+    )
+    .addOption(JSON_OPTION)
+    .notes(`
+For a machine of aries setup, which also restores the file: docs/guides/storage.md. Asks for a passphrase,
+or reads the first line of the standard input. Linked folders and your own database are not in the file.`)
+    .example('aries backup --output shop.backup')
+    .runs(async () => (await import('./backup/backup.ts')).backup)
+  program
+    .command('backup-here', { hidden: true })
+    .description('used on a machine by its daily timer, `aries backup` and `aries setup --restore`')
+    .addArgument(new Argument('<job>', 'what to do').choices(['daily', 'send', 'restore']))
+    .argument('[folder]', 'where to write')
+    .addOption(CONFIG)
+    .runs(async () => (await import('./backup/here.ts')).backupHere)
   command(program, 'adopt-store', 'assign the configured store to the configured cluster')
     .addOption(CONFIG)
     .addOption(MAP)

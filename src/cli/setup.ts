@@ -12,6 +12,7 @@ import { ignoreClosedOutput, print, printJson, remark } from './terminal/output.
 interface SetupOptions extends ConfigOptions {
   readonly domain?: readonly string[]
   readonly downgrade?: boolean
+  readonly restore?: string
   readonly dryRun?: boolean
   readonly json?: boolean
 }
@@ -30,6 +31,10 @@ export async function setup(destinations: readonly string[], options: SetupOptio
     configFile,
     destinations,
     domains,
+    backup:
+      options.restore === undefined
+        ? undefined
+        : await (await import('./backup/file.ts')).openBackup(options.restore),
     mayGoBack: options.downgrade === true,
     isDryRun: options.dryRun === true,
     onProgress: (words) => options.json || remark(harmless(words)),
@@ -49,7 +54,9 @@ export async function setup(destinations: readonly string[], options: SetupOptio
     print(
       'Root, users of sudo and the group `aries` may operate the cluster: usermod -aG aries NAME',
     )
-  const hasWritten = steps.some(({ name }) => name === 'project')
+  // A restore has brought a release, and needs no push to name its machine.
+  const hasWritten =
+    steps.some(({ name }) => name === 'project') && (!options.restore || domains.length > 0)
   if (hasWritten || !report.hasRelease)
     print(`\nnext:\n  aries push${urls.length > 0 ? `      # then: ${urls.join(' or ')}` : ''}`)
 }
