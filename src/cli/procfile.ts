@@ -36,7 +36,7 @@ export function parseProcfile(text: string, file: string): ProcessType[] {
     else if (command === '') add(`${name} has no command; write it on the same line`)
     else if (/['"\\]/.test(unquoted(command)))
       add(`the command of ${name} ends in a quote or with \`\\\`; write all of it on one line`)
-    else types.set(name.toLowerCase(), { line, name, command: forSh(command) })
+    else types.set(name.toLowerCase(), { line, name, command: forSh(withPlainSpaces(command)) })
   }
   if (mistakes.length > 0) throw new AriesError('ARIES_E_CONFIG', mistakes.join('\n'))
   return [...types.values()]
@@ -45,6 +45,12 @@ export function parseProcfile(text: string, file: string): ProcessType[] {
 /** Hides what is quoted or escaped, and keeps the length. */
 function unquoted(command: string): string {
   return command.replace(QUOTED, (part) => '_'.repeat(part.length))
+}
+
+/** A line from a web page has no-break spaces, at which a shell does not split. */
+function withPlainSpaces(command: string): string {
+  const bare = unquoted(command)
+  return command.replace(/\p{Zs}/gu, (space, at: number) => (bare[at] === space ? ' ' : space))
 }
 
 function forSh(command: string): string {

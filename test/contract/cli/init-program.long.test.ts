@@ -55,7 +55,7 @@ t.test('a push builds only with `push.build`', async (t) => {
 t.test('a Procfile is translated line by line, as Windows saves it', async (t) => {
   const lines = [
     '\ufeff# The shop',
-    'web:node server.js --port $PORT --at http://a/#b   # the site',
+    'web:node\u00a0server.js --port $PORT --at http://a/#b   # the site',
     '',
     '// Migrations',
     '  release:\tnpx knex migrate:latest && echo "a # b: c" // once',
