@@ -36,9 +36,12 @@ import { lineMistake, oddities, parseMistakes } from './text/yaml-mistakes.ts'
 
 /** The keys that lead to a command line or its variables. A shell replaces the variables of a line by itself. */
 const OF_PROGRAM =
-  /^(?:(?:routes|(?:backends|commands) \S+) (?:command|env \S+)|commands \S+|push (?:before|check))$/
+  /^(?:(?:routes|(?:backends|commands) \S+) (?:command|env \S+)|commands \S+|push (?:build|before|check))$/
 /** Only the node that starts a copy knows its port. */
 const PORT = /(?<!\$)\$(?:PORT\b|\{PORT(?::-[^}]*)?\})/g
+
+/** Changes the settings before their variables are replaced. What stays keeps its position in the file. */
+type Edit = (doc: Document) => void
 
 /** A YAML file: its data with environment variables replaced, and the position of each value. */
 export class ConfigDocument {
@@ -80,6 +83,7 @@ export class ConfigDocument {
     env: Environment | undefined,
     problems: Problems,
     only?: readonly string[],
+    edit?: Edit,
   ): Promise<ConfigDocument | undefined> {
     let text: string
     try {
@@ -90,7 +94,7 @@ export class ConfigDocument {
       return undefined
     }
     const part = only && onlySettings(text, only)
-    return ConfigDocument.parse(file, part ?? text, env, problems)
+    return ConfigDocument.parse(file, part ?? text, env, problems, edit)
   }
 
   /**
@@ -102,6 +106,7 @@ export class ConfigDocument {
     text: string,
     env: Environment | undefined,
     problems: Problems,
+    edit?: Edit,
   ): ConfigDocument | undefined {
     const document = new ConfigDocument(file, text, problems)
     const before = problems.count
@@ -109,6 +114,7 @@ export class ConfigDocument {
     document.fingerprint = fingerprintOf(writtenSettings(document.#doc))
     // What a variable means depends on the setting in which its alias stands.
     if (problems.count === before) document.#inlineAliases()
+    if (problems.count === before) edit?.(document.#doc)
     if (problems.count === before) document.#interpolate(env)
     return problems.count === before ? document : undefined
   }
@@ -334,6 +340,15 @@ export class ConfigDocument {
   #position(offset: number): Position {
     const { line, col } = this.#lines.linePos(offset)
     return { line: Math.max(line, 1), column: Math.max(col, 1) }
+  }
+}
+
+/** Each text and number in the settings, with its path. */
+export function* textsIn(value: unknown, path: KeyPath = []): Generator<[KeyPath, string]> {
+  if (typeof value === 'string' || typeof value === 'number') yield [path, String(value)]
+  if (typeof value !== 'object' || value === null) return
+  for (const [key, each] of Object.entries(value)) {
+    yield* textsIn(each, [...path, Array.isArray(value) ? Number(key) : key])
   }
 }
 

@@ -15,6 +15,7 @@ import { validate } from './issues.ts'
 import { hasKeys, memberFiles, resolveKeys } from './keys.ts'
 import { checkFoldersOfModules, withLinkedFolders } from './linked-folders.ts'
 import { checkAdminTunnels, checkDoubles, type Listen, listenerListens } from './listens.ts'
+import { makeConfigLocal, makeMapLocal } from './local.ts'
 import { checkMap, presetOf } from './map.ts'
 import { checkNodeHoles } from './node-holes.ts'
 import { foreignPathHint } from './paths.ts'
@@ -23,7 +24,7 @@ import { checkProjectAssets } from './project-assets.ts'
 import { removeRetiredSettings } from './retired.ts'
 import { checkRoutes, classesWithFixedKey } from './route-checks.ts'
 import { type ListenerTls, nodeKeyOf, tlsOf } from './routes.ts'
-import { STDOUT } from './running.ts'
+import { DEV, STDOUT } from './running.ts'
 import { checkSchedules, schedulesByClass, schedulesIn } from './schedules.ts'
 import { resolveClasses } from './schema/classes.ts'
 import { listenerSchema } from './schema/listeners.ts'
@@ -82,12 +83,20 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
   const configFile = resolve(file)
   const problems = new Problems(configFile)
   const folder = dirname(configFile)
+  const isDev = env[DEV] === '1' && !options.machine
+  let isMadeLocal = false
 
   const read = async (path: string, absence?: string): Promise<ConfigDocument | undefined> => {
     options.fingerprints?.set(path, await fileFingerprint(path))
     const text = options.texts?.get(path)
     if (text !== undefined) return ConfigDocument.parse(path, text, undefined, problems)
-    if (absence === undefined) return ConfigDocument.read(path, env, problems)
+    if (absence === undefined) {
+      return ConfigDocument.read(path, env, problems, undefined, (doc) => {
+        if (path === configFile) isMadeLocal = isDev && doc.has('ssh')
+        if (isMadeLocal && path === configFile) makeConfigLocal(doc, path, env)
+        else if (isMadeLocal) makeMapLocal(doc)
+      })
+    }
     problems.addAt(path, undefined, absence)
     return undefined
   }

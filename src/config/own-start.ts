@@ -22,6 +22,13 @@ export function startsAries(command: CommandLine, folder: string, depth = 0): bo
   })
 }
 
+/** For a line such as `npm start`: the script, which names the program. */
+export function withScript(line: string, folder: string): string {
+  const [program = '', ...args] = wordsOf(line)
+  const name = RUNNERS.includes(program) && args.find((word) => !RUNNER_WORDS.test(word))
+  return `${line} ${(name && scriptOf(folder, name)) || ''}`
+}
+
 function scriptOf(folder: string, name: string): string | undefined {
   try {
     const script = JSON.parse(readFileSync(join(folder, 'package.json'), 'utf8')).scripts[name]

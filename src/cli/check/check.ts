@@ -19,6 +19,7 @@ import { acceptsReleases, loadServedConfig } from '../members/releases.ts'
 import { type ConfigOptions, configFileOf, mapFileOf } from '../terminal/options.ts'
 import { print, printJson, remark } from '../terminal/output.ts'
 import { becomeUser } from './become-user.ts'
+import { loadForOthers, writtenForOthers } from './elsewhere.ts'
 import { heapLines } from './heap.ts'
 import { loadModules } from './modules.ts'
 import { routeWarnings } from './routes.ts'
@@ -135,12 +136,20 @@ export async function check(options: CheckOptions): Promise<void> {
   }
   const readings: string[] = []
   const valueWarnings: string[] = []
-  const config = await loadServedConfig(configFileOf(options), {
-    ...mapFileOf(options),
-    conversions: readings,
-    warnings: valueWarnings,
-  })
-  const certificateWarnings = options.member === 'node' ? [] : await checkCertificates(config)
+  const found = { conversions: readings, warnings: valueWarnings }
+  const isOfMachine = serviceUser ?? options.member ?? options.map
+  const written = isOfMachine ? undefined : await writtenForOthers(configFileOf(options))
+  const config = await (written
+    ? loadForOthers(written, found)
+    : loadServedConfig(configFileOf(options), { ...mapFileOf(options), ...found }))
+  if (config === undefined) return printUnchecked(written!.file, valueWarnings, options)
+  const certificateWarnings =
+    options.member === 'node'
+      ? []
+      : await checkCertificates(config).catch((error: Error) => {
+          if (!written || !/ENOENT|EACCES/.test(error.message)) throw error
+          return [`on this computer, ${error.message}; a push checks the files of the machines`]
+        })
   if (options.member !== undefined) {
     await memberCertificateWarnings(config)
     const { file } = config
@@ -148,7 +157,10 @@ export async function check(options: CheckOptions): Promise<void> {
     else print(`${formatFile(file)} is valid for a ${options.member}`)
     return
   }
-  const moduleWarnings = await checkFiles(config, await acceptsReleases(configFileOf(options)))
+  const moduleWarnings = await checkFiles(config, {
+    isStored: await acceptsReleases(configFileOf(options)),
+    isElsewhere: written !== undefined,
+  })
   const warnings = [
     ...new Set([
       ...(await projectWarnings(config)),
@@ -195,11 +207,22 @@ export async function check(options: CheckOptions): Promise<void> {
   if (config.routes.length > 0) print(`\n${routesTable(config.routes)}`)
 }
 
+function printUnchecked(file: string, warnings: string[], { json }: CheckOptions): void {
+  if (json) printJson({ file, warnings })
+  else {
+    for (const warning of warnings) remark(`warning: ${warning}`)
+    print(`${formatFile(file)} is valid as far as this computer can tell; a push checks the rest`)
+  }
+}
+
 /** Throws `ARIES_E_CONFIG` if a member could not start or a route not serve. Resolves with warnings. */
-async function checkFiles(config: Config, isStored: boolean): Promise<string[]> {
+async function checkFiles(
+  config: Config,
+  { isStored, isElsewhere }: { readonly isStored: boolean; readonly isElsewhere: boolean },
+): Promise<string[]> {
   const problems = new Problems(config.file)
   // Fronts without nodes open it only for certificates.
-  const isUsed = mayHaveNodes(config) || usesAcme(config)
+  const isUsed = !isElsewhere && (mayHaveNodes(config) || usesAcme(config))
   const tls = isUsed ? await storeTlsProblem(config.store, await currentEnvironment()) : undefined
   const store = (isUsed ? storeFileProblem(config) : undefined) ?? (isStored ? undefined : tls)
   if (store !== undefined) problems.addAt(config.file, undefined, store, ['store'])

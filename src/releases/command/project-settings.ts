@@ -2,10 +2,11 @@
 import { existsSync, statSync } from 'node:fs'
 import { dirname, isAbsolute, join, relative, resolve, sep } from 'node:path'
 import { z } from 'zod'
-import { ConfigDocument } from '../../config/document.ts'
+import { ConfigDocument, textsIn } from '../../config/document.ts'
 import { environmentFile } from '../../config/environment.ts'
 import { projectFolderOf } from '../../config/find.ts'
 import { validate } from '../../config/issues.ts'
+import { withScript } from '../../config/own-start.ts'
 import { namedProjectFile, PROJECT_SETTING } from '../../config/project.ts'
 import { loadPlatform } from '../../config/project-platform.ts'
 import { removeRetiredSettings } from '../../config/retired.ts'
@@ -13,7 +14,7 @@ import type { CommandLine } from '../../config/schema/command.ts'
 import { linkedPathsOf, pushSchema } from '../../config/schema/push.ts'
 import { URL_PASSWORD } from '../../config/secret-variables.ts'
 import { interpolate } from '../../config/text/interpolate.ts'
-import { type KeyPath, Problems } from '../../config/text/problems.ts'
+import { Problems } from '../../config/text/problems.ts'
 import { refuse } from '../shared/manifest.ts'
 
 /** The settings that name a part of the project. */
@@ -77,7 +78,9 @@ export async function readProjectSettings(configFile: string): Promise<ProjectSe
     if (PARTS.test(name) || FILES.test(name)) parts.push(absolute(text))
     if (COMMANDS.test(name))
       parts.push(
-        ...(text.match(PATH_WORD) ?? []).map((word) => resolve(folder, word)).filter(isCode),
+        ...(withScript(text, folder).match(PATH_WORD) ?? [])
+          .map((word) => resolve(folder, word))
+          .filter(isCode),
       )
     // What is left without the variables. A default counts.
     const literal = interpolate(text, {}).text.trim()
@@ -157,14 +160,6 @@ function dataOf(
     else paths.push(file, `${file}-wal`, `${file}-shm`, `${file}-lock`, join(beside, 'logs'))
   }
   return paths
-}
-
-function* textsIn(value: unknown, path: KeyPath = []): Generator<[KeyPath, string]> {
-  if (typeof value === 'string' || typeof value === 'number') yield [path, String(value)]
-  if (typeof value !== 'object' || value === null) return
-  for (const [key, each] of Object.entries(value)) {
-    yield* textsIn(each, [...path, Array.isArray(value) ? Number(key) : key])
-  }
 }
 
 /** Whether a path of the release belongs to the project itself, and not to an installed package. */
