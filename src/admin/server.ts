@@ -13,6 +13,7 @@ import { sendStream } from '../wire/send-stream.ts'
 import { AdminCertificate } from './certificate.ts'
 import { Guard } from './guard.ts'
 import { type HandlerDeps, handlersOf, jsonAnswer, RawAnswer } from './handlers.ts'
+import { MonitoringPort } from './monitoring.ts'
 import { type Input, methodAndPath, type Operation } from './operation.ts'
 import { type NodeOperation, OPERATION_ROWS, OPERATIONS } from './operations.ts'
 import { PARTIAL_HEADER } from './partial.ts'
@@ -37,6 +38,7 @@ export interface AdminDeps extends HandlerDeps {
 
 /** The admin API of a front or node: see `operations.ts` and docs/reference/http-api.md. */
 export class AdminServer {
+  readonly monitoring: MonitoringPort
   readonly #view: AdminDeps['view']
   readonly #log: Logger
   readonly #guard: Guard
@@ -65,6 +67,11 @@ export class AdminServer {
       },
     })
     deps.clusterKeys?.attach(this.#server)
+    this.monitoring = new MonitoringPort({
+      log,
+      terms: () => terms().admin.monitoring,
+      serve: (request, response) => void this.#serve(request, response, true),
+    })
     this.#certificate = new AdminCertificate({
       log,
       files: () => terms().admin.tls,
@@ -76,12 +83,13 @@ export class AdminServer {
   async start(host: string, port: number): Promise<void> {
     await this.#certificate.start()
     await listenOn(this.#server, { host, port }, 'admin port')
+    await this.monitoring.start(port)
   }
 
-  stop(): Promise<void> {
+  async stop(): Promise<void> {
     this.#certificate.stop()
     this.#tls.close()
-    return closeNow(this.#server)
+    await Promise.all([closeNow(this.#server), this.monitoring.stop()])
   }
 
   /** Like `stop`, but lets running requests finish for at most `graceMs`. */
@@ -90,18 +98,25 @@ export class AdminServer {
     this.#tls.close()
     const closed = new Promise<void>((resolve) => this.#server.close(() => resolve()))
     const timer = setTimeout(() => this.#server.closeAllConnections(), graceMs)
-    await closed
+    await Promise.all([closed, this.monitoring.stop()])
     clearTimeout(timer)
   }
 
-  async #serve(request: IncomingMessage, response: ServerResponse): Promise<void> {
+  async #serve(
+    request: IncomingMessage,
+    response: ServerResponse,
+    isAdmitted = false,
+  ): Promise<void> {
     const missing = new Set<string>()
     try {
-      const { status, headers, body } = await this.#answer(request, response, missing).finally(
-        () => {
-          if (missing.size > 0) response.setHeader(PARTIAL_HEADER, [...missing].sort().join(', '))
-        },
-      )
+      const { status, headers, body } = await this.#answer(
+        request,
+        response,
+        missing,
+        isAdmitted,
+      ).finally(() => {
+        if (missing.size > 0) response.setHeader(PARTIAL_HEADER, [...missing].sort().join(', '))
+      })
       if (typeof body !== 'string') closeUnread(request, response)
       response.writeHead(status, { 'cache-control': 'no-store', ...headers })
       if (typeof body === 'string') response.end(body)
@@ -129,6 +144,7 @@ export class AdminServer {
     request: IncomingMessage,
     response: ServerResponse,
     missing: Set<string>,
+    isAdmitted: boolean,
   ): Promise<RawAnswer> {
     const [path = '/'] = (request.url ?? '/').split('?')
     const method = request.method === 'HEAD' ? 'GET' : request.method
@@ -140,7 +156,7 @@ export class AdminServer {
         methods.push(own)
         continue
       }
-      this.#guard.admit(operation, request, response)
+      if (!isAdmitted) this.#guard.admit(operation, request, response)
       this.#checkAddressee(request)
       const params = (await this.#paramsOf(operation, match[1] ?? '', request)) as never
       const result = await (operation.place === 'member'

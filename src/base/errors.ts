@@ -501,7 +501,7 @@ const rows = {
   ARIES_E_ADMIN_UNREACHABLE: {
     status: 503,
     means: 'No front or node responds at the admin address.',
-    todo: 'Start the cluster with `aries dev`, or a load balancer with `aries front`. If it runs elsewhere, name its admin port with `--admin host:port`.',
+    todo: 'Start the cluster with `aries dev`, or a load balancer with `aries front`. If it runs elsewhere, name its machines in `ssh`, or its admin port with `--admin host:port`. Unless the message names ssh, the command has connected directly.',
   },
   ARIES_E_SSH: {
     status: 503,

@@ -77,19 +77,20 @@ function mayUseService(command: Command): boolean {
   return command.options.some(({ long }) => long === '--config' || long === '--admin')
 }
 
-/** Admin address of the cluster that `aries dev` would start here. Undefined without a configuration. */
+/** Admin address of the project's cluster, through SSH if its files say so. Undefined without a configuration. */
 async function adminOfProject(options: ConfigOptions): Promise<string | undefined> {
   const named = options.config || process.env['ARIES_CONFIG']
   const configFile = named ? resolve(named) : findConfig(process.cwd())
   if (configFile === undefined) return undefined
-  const { adminsOf } = await import('../config/admin.ts')
+  const { adminsOf, sshDestinationsOf } = await import('../config/admin.ts')
   const { firstAnswering } = await import('./admin/first-answering.ts')
-  try {
-    return await firstAnswering(await adminsOf({ configFile, ...mapFileOf(options) }))
-  } catch (thrown) {
+  const unknown = (thrown: unknown): never => {
     const { code, message } = toAriesError(thrown)
     throw new AriesError(code, `cannot tell which cluster to use: ${message}\n  ${ANOTHER_WAY}`)
   }
+  const destinations = await sshDestinationsOf(configFile).catch(unknown)
+  if (destinations.length > 0) return (await import('./admin/tunnel.ts')).useSsh(destinations)
+  return firstAnswering(await adminsOf({ configFile, ...mapFileOf(options) }).catch(unknown))
 }
 
 function withSubcommands(command: Command): Command[] {

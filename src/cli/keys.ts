@@ -1,12 +1,14 @@
 /** `aries keys`: shows the keys of the members, and rotates them while the cluster serves. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { ClusterMember } from '../admin/api.ts'
-import { byRoleAndId, table } from '../admin/text.ts'
+import { byRoleAndId, harmless, table } from '../admin/text.ts'
 import { AriesError, toAriesError } from '../base/errors.ts'
 import { type KeyOrder, keyId, sealOrder } from '../base/keys.ts'
 import { makeKey } from '../base/made-key.ts'
 import type { KeysInfo } from '../config/key-ring.ts'
 import { isSeen } from '../gossip/quorum.ts'
+import { currentTunnel } from '../wire/admin-connector.ts'
+import type { Ssh } from '../wire/ssh/ssh.ts'
 import { changing, withClient, withMember } from './admin/client.ts'
 import { type KeySource, keysByCertificate } from './admin/cluster-keys.ts'
 import { loadServedConfig } from './members/releases.ts'
@@ -38,7 +40,9 @@ export async function keysStatus(options: ReadOptions): Promise<void> {
   else print(statusText(infos))
 }
 
-export async function keysRotate(options: RotateOptions): Promise<void> {
+export async function keysRotate(options: RotateOptions): Promise<number | undefined> {
+  const ssh = currentTunnel()?.ssh
+  if (ssh) return rotateThere(ssh, options)
   const config = await loadServedConfig(configFileOf(options), mapFileOf(options))
   const { certificate, keyFile } = config
   const isByCertificate = config.keys.length === 0 && certificate !== undefined
@@ -56,6 +60,18 @@ export async function keysRotate(options: RotateOptions): Promise<void> {
   const infos = await changing(options, () => rotate(own, options))
   if (options.json) printJson(infos)
   else print(`all members use ${infos[0]?.accepts[0]} and accept no other key`)
+  return undefined
+}
+
+/** Neither the old key nor the new one leaves the machines. */
+async function rotateThere(ssh: Ssh, { admin, force, json }: RotateOptions): Promise<number> {
+  const flags = [...(force ? ['--force'] : []), ...(json ? ['--json'] : [])]
+  const command = ['aries', 'keys', 'rotate', '--admin', admin, ...flags]
+  if (!json) remark(`rotating the key on ${ssh.destination}`)
+  const { code, stdout, stderr } = await ssh.run(command, { as: 'aries' })
+  if (stderr) remark(harmless(stderr))
+  process.stdout.write(harmless(stdout))
+  return code
 }
 
 /** `known`: a key that every member accepts. */

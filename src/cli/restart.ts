@@ -7,6 +7,7 @@ import { byRoleAndId, count, harmless, milliseconds } from '../admin/text.ts'
 import { delayText, waitText } from '../admin/waits.ts'
 import { AriesError, toAriesError } from '../base/errors.ts'
 import { VERSION } from '../base/version.ts'
+import { isTunnelled } from '../wire/admin-connector.ts'
 import type { NodeStatusInfo } from '../wire/rpc.ts'
 import { type AdminClient, changing, withMember } from './admin/client.ts'
 import { localKeys, localOrMemberKeys } from './admin/cluster-keys.ts'
@@ -211,7 +212,7 @@ async function mustKeepWorkingDirectory(
   const oldNodes = (await oldMembers(client, [...nodes])).map(({ id }) => id)
   if (oldNodes.length === 0) return
   const { keys } = await localOrMemberKeys(admin, localKeys())()
-  if (keys.length === 0)
+  if (keys.length === 0 && !isTunnelled())
     throw new AriesError(
       'ARIES_E_UNAUTHORIZED',
       'nothing was restarted, because the upgrade from 0.9.0 needs the cluster key to check the pushed release; set ARIES_CLUSTER_KEY, or run the command as a user who can read the key',

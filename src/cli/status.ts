@@ -2,6 +2,7 @@ import { type AddressRow, addressRows } from '../admin/address-info.ts'
 import type { ClusterInfo, ClusterMember, RouteInfo } from '../admin/api.ts'
 import { replacedText } from '../admin/finishing-text.ts'
 import { LATENCY_TARGET_TITLES, latencyTargetRows } from '../admin/latency-target-rows.ts'
+import { absentFrom } from '../admin/partial.ts'
 import {
   age,
   bold,
@@ -22,9 +23,9 @@ import { dateOf } from '../base/certificate.ts'
 import type { NodeStatusInfo, ProcessInfo } from '../wire/rpc.ts'
 import { warnOfMissingFronts, withClient, withMember } from './admin/client.ts'
 import type { ReadOptions } from './terminal/options.ts'
-import { print, printJson } from './terminal/output.ts'
+import { EXIT, print, printJson, remark } from './terminal/output.ts'
 
-export async function status(options: ReadOptions): Promise<void> {
+export async function status(options: ReadOptions & { readonly check?: boolean }): Promise<number> {
   const [cluster, nodeStatuses] = await withClient(options, (client) =>
     Promise.all([client.call('cluster'), client.call('status')]),
   )
@@ -33,6 +34,13 @@ export async function status(options: ReadOptions): Promise<void> {
   else print(statusText(cluster, members))
   // The notes name the nodes that did not respond.
   warnOfMissingFronts(cluster.members, members)
+  if (!options.check) return EXIT.ok
+  const unready = absentFrom(
+    cluster.members,
+    members.filter(({ ready }) => ready),
+  )
+  if (unready.length > 0) remark(harmless(`warning: not ready: ${unready.join(', ')}`))
+  return unready.length > 0 || notesOf(cluster, members).length > 0 ? EXIT.failed : EXIT.ok
 }
 
 /** `GET /api/status` has all nodes, but no front besides the one that was asked. */

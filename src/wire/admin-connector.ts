@@ -1,12 +1,42 @@
 import { once } from 'node:events'
 import { connect, type Socket } from 'node:net'
+import type { Duplex } from 'node:stream'
 import type { buildConnector } from 'undici'
 import { type Address, isLoopback } from '../base/address.ts'
 import { tlsKeysOf } from '../base/keys.ts'
 import type { Config } from '../config/schema.ts'
 import { connectSecurely } from '../net/member-tls.ts'
+import type { Ssh } from './ssh/ssh.ts'
 
 export type AdminTerms = Pick<Config, 'keys'>
+
+/** The way of a command to the admin ports through SSH. Its other end has the cluster key, and adds it to each request. */
+export interface AdminTunnel {
+  readonly ssh: Ssh
+  /** A connection for one request. */
+  open(to: Address, timeoutMs: number): Promise<Duplex>
+  /** The admin address of a member that answers now. */
+  findMember(): Promise<string>
+}
+
+let tunnel: AdminTunnel | undefined
+
+export function useTunnel(used: AdminTunnel): void {
+  tunnel = used
+}
+
+export function currentTunnel(): AdminTunnel | undefined {
+  return tunnel
+}
+
+export function isTunnelled(): boolean {
+  return tunnel !== undefined
+}
+
+/** An admin address for messages. */
+export function wayTo(address: string): string {
+  return tunnel ? `${address} through ssh ${tunnel.ssh.destination}` : address
+}
 
 /** The server does not have the key. */
 export const UNKNOWN_KEY = 'ERR_SSL_SSL/TLS_ALERT_HANDSHAKE_FAILURE'
@@ -22,8 +52,10 @@ export function adminConnector(
 ): buildConnector.connector {
   return ({ hostname: host, port }, callback) => {
     const open = async (): Promise<Socket> => {
+      const to = { host, port: Number(port || 80) }
+      if (tunnel) return (await tunnel.open(to, timeoutMs)) as Socket
       const keys = isLoopbackPlain && isLoopback(host) ? [] : (await terms()).keys
-      return openTo({ host, port: Number(port || 80) }, keys, AbortSignal.timeout(timeoutMs))
+      return (await openTo(to, keys, AbortSignal.timeout(timeoutMs))).socket
     }
     // undici's callback runs outside the promise, so that what it throws is not taken for a failed connection.
     open().then(
@@ -33,12 +65,17 @@ export function adminConnector(
   }
 }
 
-async function openTo(to: Address, keys: readonly string[], signal: AbortSignal): Promise<Socket> {
+/** `key`: the one that the server has. */
+export async function openTo(
+  to: Address,
+  keys: readonly string[],
+  signal: AbortSignal,
+): Promise<{ socket: Socket; key?: string }> {
   const tlsKeys = tlsKeysOf(keys)
   for (const [i, key] of tlsKeys.entries()) {
     const socket = connectSecurely(to, key)
     try {
-      return await connected(socket, 'secureConnect', signal)
+      return { socket: await connected(socket, 'secureConnect', signal), key: keys[i]! }
     } catch (thrown) {
       // A server with a certificate shows that to a client whose key it does not have (RFC 8446 §4.2.11).
       if (socket.authorizationError) Object.assign(thrown as Error, { code: UNKNOWN_KEY })
@@ -46,7 +83,7 @@ async function openTo(to: Address, keys: readonly string[], signal: AbortSignal)
       if (code !== UNKNOWN_KEY || i === tlsKeys.length - 1) throw thrown
     }
   }
-  return connected(connect(to).setNoDelay(true), 'connect', signal)
+  return { socket: await connected(connect(to).setNoDelay(true), 'connect', signal) }
 }
 
 async function connected(socket: Socket, event: string, signal: AbortSignal): Promise<Socket> {

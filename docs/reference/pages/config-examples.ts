@@ -131,6 +131,7 @@ export const EXAMPLES: Readonly<Record<string, string>> = {
   placement: 'placement: { hysteresis: 0.1 }',
   jobs: 'jobs: { folders: [../workers], environment: [DATABASE_URL] }',
   dev: `dev: { upstreams: [http://127.0.0.1:3000] }`,
+  'admin.monitoring': 'admin: { monitoring: { from: [10.0.0.9] } }',
   admin: `admin: { password: '\${ADMIN_PASSWORD}', loopback: false }`,
   log: 'log: { level: debug }',
   'config/cluster.yaml':

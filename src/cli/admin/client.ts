@@ -17,7 +17,7 @@ import { AriesError, fromBody } from '../../base/errors.ts'
 import { parseJson } from '../../base/json.ts'
 import { adminTokens } from '../../base/keys.ts'
 import { Agent } from '../../base/undici.ts'
-import { adminConnector, UNKNOWN_KEY } from '../../wire/admin-connector.ts'
+import { adminConnector, isTunnelled, UNKNOWN_KEY, wayTo } from '../../wire/admin-connector.ts'
 import { HEADER } from '../../wire/headers.ts'
 import type { ReadOptions } from '../terminal/options.ts'
 import { print, printJson, remark } from '../terminal/output.ts'
@@ -46,7 +46,7 @@ export function changing<T extends object>(
       if (error.cause !== undefined) throw error
     })
     const cluster = info?.cluster
-    if (cluster && !options.json) remark(`cluster ${harmless(cluster)} at ${options.admin}`)
+    if (cluster && !options.json) remark(`cluster ${harmless(cluster)} at ${wayTo(options.admin)}`)
     return named(await ask(client, info?.members ?? [], info ?? undefined), cluster)
   })
 }
@@ -117,7 +117,7 @@ export class AdminClient implements AdminCalls {
   ) {
     this.#address = address
     const source = localOrMemberKeys(address, keys)
-    this.#keys = async () => (this.#isKeyRefused ? { keys: [] } : source())
+    this.#keys = async () => (this.#isKeyRefused || isTunnelled() ? { keys: [] } : source())
     this.#member = member
     this.#agent = agentFor(this.#keys, ANSWER_BYTES_MAX, connectMs)
     this.#fileAgent = agentFor(this.#keys, Number.MAX_SAFE_INTEGER, connectMs)
@@ -157,6 +157,12 @@ export class AdminClient implements AdminCalls {
   /** Reads a response that may arrive slowly. */
   stream<N extends OperationName>(name: N, params: Given<N>): Promise<Readable> {
     return this.#open({ ...requestOf(OPERATIONS[name], params), bodyTimeout: 0 })
+  }
+
+  /** The response as it is, whatever its status. */
+  get(path: string, headers: Record<string, string>): Promise<Dispatcher.ResponseData> {
+    const signal = AbortSignal.timeout(READ_TIMEOUT_MS)
+    return this.#send({ method: 'GET', path, headers, signal })
   }
 
   async close(): Promise<void> {
@@ -218,7 +224,7 @@ export class AdminClient implements AdminCalls {
 
   #unreachable(error: Error): never {
     const why = reasonOf(error)
-    const message = `no front or node answers at ${this.#address}: ${why}`
+    const message = `no front or node answers at ${wayTo(this.#address)}: ${why}`
     throw new AriesError('ARIES_E_ADMIN_UNREACHABLE', message, { cause: error })
   }
 

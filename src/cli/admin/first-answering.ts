@@ -9,8 +9,11 @@ const TIMEOUT_MS = 2_000
  * one again, and the command reports why it fails there.
  */
 export async function firstAnswering(addresses: readonly [string, ...string[]]): Promise<string> {
-  const [first, ...others] = addresses
-  if (others.length === 0) return first
+  return (addresses.length > 1 && (await anyAnswering(addresses))) || addresses[0]
+}
+
+/** Prefers the first address. */
+export function anyAnswering(addresses: readonly string[]): Promise<string | undefined> {
   const anyOf = async (some: readonly string[]): Promise<string> => {
     const done = new AbortController()
     setMaxListeners(0, done.signal)
@@ -20,9 +23,9 @@ export async function firstAnswering(addresses: readonly [string, ...string[]]):
       done.abort()
     }
   }
-  return anyOf([first])
-    .catch(() => anyOf(others))
-    .catch(() => first)
+  return anyOf(addresses.slice(0, 1))
+    .catch(() => anyOf(addresses.slice(1)))
+    .catch(() => undefined)
 }
 
 /** A connection proves nothing: the system also accepts it for a process that hangs. Any status does. */

@@ -12,6 +12,7 @@ import { ConfigDocument } from '../../config/document.ts'
 import { projectFolderOf } from '../../config/find.ts'
 import { DATA_FOLDER } from '../../config/project.ts'
 import { Problems } from '../../config/text/problems.ts'
+import { wayTo } from '../../wire/admin-connector.ts'
 import type { ReadOptions } from '../terminal/options.ts'
 import { remark } from '../terminal/output.ts'
 import type { AdminClient } from './client.ts'
@@ -65,7 +66,7 @@ export async function nameCluster(
   { admin }: ReadOptions,
 ): Promise<ClusterInfo> {
   const info = await client.call('cluster')
-  remark(`cluster ${harmless(info.cluster)}${info.isDev ? ' of aries dev' : ''} at ${admin}`)
+  remark(`cluster ${harmless(info.cluster)}${info.isDev ? ' of aries dev' : ''} at ${wayTo(admin)}`)
   return info
 }
 

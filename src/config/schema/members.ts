@@ -1,6 +1,6 @@
 /** Configuration of the nodes: tasks, workers, moves, placement, jobs, the admin API. */
 import { z } from 'zod'
-import { isLoopback, parseUpstream } from '../../base/address.ts'
+import { isLoopback, isSubnet, parseUpstream } from '../../base/address.ts'
 import { sleepAfterMs } from './classes.ts'
 import {
   certificateFiles,
@@ -87,7 +87,26 @@ export const adminSchema = z
     open: z
       .array(z.enum(OPEN_PATHS))
       .default([...OPEN_PATHS])
-      .describe('Paths that need no authentication. An empty list protects all paths.'),
+      .describe(
+        'Paths that need no authentication. An empty list protects all paths. With `ssh`, the default lacks `/metrics`.',
+      ),
+    monitoring: z
+      .strictObject({
+        from: z
+          .array(
+            z.string().refine(isSubnet, 'must be an IP address or a subnet, such as 10.0.0.0/8'),
+          )
+          .min(1)
+          .max(100)
+          .describe('Addresses and subnets that may connect.'),
+        portOffset: integer(1, 64_000)
+          .default(600)
+          .describe('The port of a member is its admin port plus this number.'),
+      })
+      .optional()
+      .describe(
+        'A further port of each member, on all addresses of its machine, that serves only `/readyz` and `/metrics`. For Prometheus, or the load balancer of a cloud.',
+      ),
     tls: z
       .strictObject(certificateFiles)
       .optional()
@@ -98,7 +117,7 @@ export const adminSchema = z
       .boolean()
       .optional()
       .describe(
-        'What requests from this machine over a loopback address may do without a login. Absent: they read the page and the lists; state, output and changes need the key, or without a key root or the user of the member. `true`: every user of the machine reads and changes all state. `false`: the page and the lists need the key or the password, too, if one is set.',
+        'What requests from this machine over a loopback address may do without a login. Absent: they read the page and the lists; state, output and changes need the key, or without a key root or the user of the member. `true`: every user of the machine reads and changes all state. `false`: the page and the lists need the key or the password, too, if one is set; this is the default with `ssh`.',
       ),
   })
   .prefault({})

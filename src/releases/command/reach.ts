@@ -1,6 +1,7 @@
 /** Finds the members of a cluster, and asks each for its state. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { AriesError, toAriesError } from '../../base/errors.ts'
+import { isTunnelled } from '../../wire/admin-connector.ts'
 import { type MemberState, type Peer, StepClient } from '../shared/steps.ts'
 
 const STATE_MS = 10_000
@@ -36,7 +37,7 @@ export async function findMembers(
   keys: readonly string[],
   patience: Patience,
 ): Promise<Found> {
-  if (keys.length === 0) {
+  if (keys.length === 0 && !isTunnelled()) {
     const how = 'set ARIES_CLUSTER_KEY, or run the command as a user who can read the key'
     throw new AriesError('ARIES_E_UNAUTHORIZED', `releases need the key of the cluster: ${how}`)
   }

@@ -25,9 +25,9 @@ export function loginFailure(destination: string, stderr: string): AriesError {
   )
 }
 
-/** No answer of the user would help. */
-export function isNetworkFailure(message: string): boolean {
-  return NETWORK.test(message)
+/** Whether the login may work if ssh, or its helper, can ask the user. */
+export function mayNeedAnswer(message: string): boolean {
+  return /^ssh \S+ has failed/.test(message) && !NETWORK.test(message)
 }
 
 export function isSharingFailure(message: string): boolean {

@@ -6,7 +6,7 @@ import { text } from 'node:stream/consumers'
 import { AriesError } from '../../base/errors.ts'
 import { askSecret } from '../../base/secret-prompt.ts'
 import { isSshDestination, SSH_DESTINATION_WORDS } from '../../config/text/ssh-destination.ts'
-import { isNetworkFailure, isSharingFailure, isSudoFailure, loginFailure } from './failures.ts'
+import { isSharingFailure, isSudoFailure, loginFailure, mayNeedAnswer } from './failures.ts'
 import { type SshOptions, sshOptionsFor } from './options.ts'
 
 /** The user and the group of the Debian package. The group may read the cluster key, and so operate the cluster. */
@@ -27,7 +27,7 @@ interface StartOptions {
   /** Fail where ssh would ask a question. Default: ask if there is a terminal. */
   readonly isBatch?: boolean
   /** Ends ssh. */
-  readonly signal?: AbortSignal
+  readonly signal?: AbortSignal | undefined
 }
 
 interface RunOptions extends StartOptions {
@@ -47,8 +47,8 @@ export interface Remote {
   /** Rejects with `ARIES_E_SSH` if the connection breaks, or `sudo` refuses. */
   readonly ended: Promise<Ending>
   kill(): void
-  /** Lets this process end while the command runs. */
-  unref(): void
+  /** False lets this process end while the command runs. */
+  keepProcess(keeps: boolean): void
 }
 
 export class Ssh {
@@ -161,7 +161,7 @@ export class Ssh {
         this.#options = { ...this.#options, sharing: [] }
         return this.#logIn(script, options)
       }
-      if (!mayAsk(options) || isNetworkFailure(message) || options.signal?.aborted) throw error
+      if (!mayAsk(options) || !mayNeedAnswer(message) || options.signal?.aborted) throw error
       if (!isShared) return this.#spawn(script, options, true)
       await (await this.#spawn(scriptOf(['true']), options, true)).ended
       return this.#spawn(script, options, false)
@@ -193,10 +193,10 @@ export class Ssh {
       afterBegin(() => {
         clearInterval(showing)
         hasBegun = true
-        const unref = (): void => {
-          for (const each of [child, ...child.stdio]) process.unref(each)
+        const keepProcess = (keeps: boolean): void => {
+          for (const each of [child, ...child.stdio]) process[keeps ? 'ref' : 'unref'](each)
         }
-        begun.resolve({ stdin: child.stdin, stdout, ended, kill, unref })
+        begun.resolve({ stdin: child.stdin, stdout, ended, kill, keepProcess })
       }),
     )
     const ended = new Promise<number | null>((resolve) => {
