@@ -55,3 +55,17 @@ t.test('a copy that a member of 0.8.0 has kept does not erase the open job', asy
   t.same(newest([ofOldMember, whole]).openJob, openJob)
   t.same(newest([whole, ofOldMember]).openJob, openJob)
 })
+
+t.test('only the attempt that has brought variables can make them the accepted ones', async (t) => {
+  const attempt = { token: 'env', kind: 'rollback', release: nameOf(1), atMs: 0, by: 'a' } as const
+  const trying = begun(first, attempt, { A: 'sealed' })
+  t.same(accepted(trying, TERMS).variables, { id: 'env', sealed: { A: 'sealed' } })
+  t.notMatch(JSON.stringify(ended(trying, 'undone', '')), /sealed/)
+  t.notMatch(JSON.stringify(accepted(pushing(trying, 2), TERMS)), /sealed/, 'after a lost command')
+})
+
+t.test('a member of 0.9.0, which drops the variables, takes them from no other', async (t) => {
+  const variables = { id: 'env', sealed: { A: 'sealed' } }
+  t.same(newest([first, { ...first, variables }]).variables, variables)
+  t.match(newest([{ ...first, variables }, second]), { version: second.version, variables })
+})

@@ -64,6 +64,10 @@ export async function importFile(file: string, options: Options): Promise<number
   if (bad) refuse(`${source}: ${bad} is no name of a variable; use letters, digits and _`)
   if (own.length > 0)
     remarks.push(`left out, because they belong to Aries and its machines: ${own.join(', ')}`)
+  if (['development', 'test'].includes(values.get('NODE_ENV')!))
+    remarks.push(
+      'warning: with this NODE_ENV, many frameworks show their errors to clients; `aries env unset NODE_ENV` returns to production',
+    )
   return edit(options, [], async () => {
     if (!options.json) for (const line of remarks) remark(line)
     return Object.fromEntries(others.map((name) => [name, values.get(name)!]))

@@ -162,13 +162,15 @@ export class Change {
     )
     if (!cluster.attempt?.isFinal) await this.#switchOver.takeCodeBack().catch(() => undefined)
     const outcome = this.#staging.hasServed ? 'undone' : 'refused'
+    // The error of code that refuses a value often quotes that value.
+    const why = this.#plan.edits ? '' : message
     const isRecorded =
       isKnown &&
       (await cluster
         .update((ledger) =>
           cluster.attempt?.isFinal
             ? ledger
-            : endedAt(ended(ledger, outcome, message), Date.now(), checks.outcome),
+            : endedAt(ended(ledger, outcome, why), Date.now(), checks.outcome),
         )
         .then(
           () => true,

@@ -85,6 +85,8 @@ export class Delivery {
     for (const line of changeLines(findings, before && after && changesOf(before, after)))
       remark(line)
     signal.throwIfAborted()
+    // The release is the one that runs.
+    if (this.#staging.plan.edits) return
     const losses = [...new Set(all.flatMap((each) => each.losses))]
     const replaced = all.find((each) => each.replacedClasses)?.replacedClasses
     const risks = [
