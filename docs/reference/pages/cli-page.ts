@@ -19,7 +19,10 @@ const SHARED = [
 /** Generates `docs/reference/cli.md` from the help texts of commander. */
 export function cliPage(): string {
   const program = buildProgram()
-  const commands = program.commands.filter((command) => command.name() !== 'help')
+  const commands = program
+    .createHelp()
+    .visibleCommands(program)
+    .filter((command) => command.name() !== 'help')
   const options = commands.flatMap((command) => command.options)
   const help = program.createHelp()
   const shared = SHARED.map((flags) => {

@@ -41,8 +41,9 @@ export async function backup(options: BackupOptions): Promise<void> {
   async function* received(): AsyncGenerator<Buffer> {
     yield* remote.stdout
     const { code, stderr } = await remote.ended
-    if (code !== 0)
-      throw new AriesError('ARIES_E_CHECKPOINT', `${destination} has made no backup: ${stderr}`)
+    if (code === 0) return
+    const why = stderr.replace(/^aries: /m, '').replace(/\n +ARIES_E_.*$/, '')
+    throw new AriesError('ARIES_E_FILE', `${ssh.destination} has made no backup: ${why}`)
   }
   const save = async () => {
     const { line, rest } = await splitLine(received())

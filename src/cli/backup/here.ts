@@ -41,7 +41,7 @@ export async function backupHere(
   })
   if (job === 'daily') return print(keepDaily(config && sqliteFile(config.store), folder))
   if (config?.release !== undefined && config.keyFile !== undefined) return send(config, file)
-  throw new AriesError('ARIES_E_NO_TARGET', 'there is nothing to back up before the first push')
+  throw new AriesError('ARIES_E_USAGE', 'there is nothing to back up before the first push')
 }
 
 /** Returns its report. */
