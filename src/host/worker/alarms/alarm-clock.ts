@@ -28,6 +28,7 @@ import {
   without,
 } from './alarm-book.ts'
 import { isVacant } from './leftovers.ts'
+import { addRunningCall, isStillRunning } from './running-calls.ts'
 import { isScheduled, withSchedules } from './schedules.ts'
 
 const RETRIES_MAX = 10
@@ -37,6 +38,8 @@ const BACKOFF_MAX_MS = 60_000
 const SLOW_RETRY_MS = 600_000
 /** Delay after a turn that the store or a full disk has undone. These retries are not counted. */
 const TRANSIENT_RETRY_MS = 1_000
+/** The alarm of a schedule waits in such steps for a call that has timed out. */
+const STILL_RUNNING_MS = 2_000
 /** An alarm that was overdue by this much when its worker opened may have crashed the previous host. */
 const SUSPECT_AFTER_MS = 1_000
 /** A timer cannot be longer than 2^31 ms. Longer waits use several timers. */
@@ -122,7 +125,7 @@ export class AlarmClock {
   /** For tests: rings the chosen alarm without waiting for the timer. No alarm may be ringing. */
   ring(choose: ChooseAlarm): void {
     this.#timer?.cancel()
-    this.#offer(ringMail(this.#deps, this.#onEnd, choose))
+    this.#offer(ringMail(this.#deps, this.#worker, this.#onEnd, choose))
   }
 
   #wait(dueMs: number): void {
@@ -132,7 +135,7 @@ export class AlarmClock {
       if (clock.wallMs() < dueMs) this.#wait(dueMs)
       else if (isVacant(this.#deps.state())) this.#change(removeExpiry)
       else if (dueMs < this.#suspectBeforeMs && this.#uncounted()) this.#countAttempt()
-      else this.#offer(ringMail(this.#deps, this.#onEnd, this.#next))
+      else this.#offer(ringMail(this.#deps, this.#worker, this.#onEnd, this.#next))
     })
   }
 
@@ -302,7 +305,12 @@ function alarmMail({ clock }: AlarmClockDeps, onEnd: EndHandler, handlers: Parti
 }
 
 /** The turn of the earliest alarm that is due. Unless it fails, the alarm is removed or gets its next time. */
-function ringMail(deps: AlarmClockDeps, onEnd: EndHandler, choose: ChooseAlarm): Mail {
+function ringMail(
+  deps: AlarmClockDeps,
+  worker: string,
+  onEnd: EndHandler,
+  choose: ChooseAlarm,
+): Mail {
   let attempted: StoredAlarm | undefined
   /** Only set for an interleaving worker. */
   let ringingIn: SectionState | undefined
@@ -319,14 +327,28 @@ function ringMail(deps: AlarmClockDeps, onEnd: EndHandler, choose: ChooseAlarm):
       if (wake?.attempts === EXPIRY && wake.dueMs <= nowMs) saveAlarms(state, alarms)
       return undefined
     }
+    const key = `${worker}\0${alarm.name}`
+    if (alarm.scheduled && isStillRunning(deps.clock, key)) {
+      const dueMs = nowMs + STILL_RUNNING_MS
+      saveAlarms(
+        state,
+        alarms.map((one) => (isSameAlarm(one, alarm) ? { ...one, dueMs } : one)),
+      )
+      return undefined
+    }
+    const call = (): unknown => {
+      const called = callAlarm(instance, alarm, deps.log)
+      if (alarm.scheduled) addRunningCall(deps.clock, key, called)
+      return called
+    }
     attempted = alarm
     if (!deps.interleaves) {
       saveAlarms(state, without(alarms, alarm, nowMs))
-      return callAlarm(instance, alarm, deps.log)
+      return call()
     }
     ringingIn = state
     beginRinging(state, alarm)
-    const called = callAlarm(instance, alarm, deps.log)
+    const called = call()
     const end = (): void => endRinging(state, nowMs, false)
     return isPromise(called) ? called.then(end) : end()
   }
