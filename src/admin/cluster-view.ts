@@ -5,6 +5,7 @@ import { type DeadlineOrder, FinishTime } from '../base/finish-time.ts'
 import { formatWorkerId, type WorkerId } from '../base/identity.ts'
 import { realWorld } from '../base/world.ts'
 import { DEV } from '../config/running.ts'
+import { scheduledCommands } from '../config/schedules.ts'
 import type { Config } from '../config/schema.ts'
 import { virtualAddressesOf } from '../config/virtual-addresses.ts'
 import { placesOf } from '../gossip/member-table.ts'
@@ -252,6 +253,8 @@ export class ClusterView {
     const lines = results.flatMap(({ id, answer }) =>
       (answer?.lines ?? []).map((line) => ({ node: id, ...line })),
     )
+    if (query.command !== undefined && !after && lines.length === 0)
+      this.#mustBeCommand(query.command)
     return {
       lines: lines.sort((a, b) => a.atMs - b.atMs),
       next: new URLSearchParams(
@@ -289,6 +292,14 @@ export class ClusterView {
       throw new AriesError('ARIES_E_NO_TARGET', `job ${id} ${why}`)
     }
     return this.#peers.stream(node, path, body)
+  }
+
+  #mustBeCommand(name: string): void {
+    const config = this.#init.config()
+    const known = [...(config.commands?.keys() ?? []), ...scheduledCommands(config).keys()]
+    if (known.includes(name)) return
+    const words = `there is no command "${name.slice(0, 100)}"; the configuration has ${known.join(', ') || 'none'}`
+    throw new AriesError('ARIES_E_BAD_REQUEST', words)
   }
 
   async #whyClosed(id: WorkerId): Promise<string> {

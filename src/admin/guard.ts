@@ -99,7 +99,8 @@ export class Guard {
     if (isForPassword(operation)) return true
     // Jobs run code, so no setting lets them do without the key.
     if (hasKey && isAboutJobs(operation)) return false
-    if (loopback === true) return true
+    // Under `aries dev`, a job can be any program.
+    if (loopback === true && !(process.env[DEV] === '1' && isAboutJobs(operation))) return true
     // The key of `aries dev` may come from a file `.env`, which neither a browser nor a command reads.
     return (!hasKey || process.env[DEV] === '1') && !isOfOtherUser(request.socket)
   }

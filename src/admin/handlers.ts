@@ -15,10 +15,13 @@ import type { Named, ParamsOf, ResultOf } from './operations.ts'
 import { refuse, textOf, wholeNumberOf } from './queries.ts'
 import type { RecordedRequests } from './recorded-requests.ts'
 import type { ReplacedOrders, ReplacedReport } from './replaced-report.ts'
+import { liftTimeLimit } from './request-limit.ts'
 import type { UpstreamInfo } from './upstream-info.ts'
 
 /** Longest time that clients may stay with a draining upstream: a week. */
 const BOUND_MS_MAX = 604_800_000
+/** After so long without input, TCP finds out whether its sender is still there. */
+const INPUT_PROBE_MS = 60_000
 
 /** A response as it is sent. Any other result of a function is sent as JSON, with status 200. */
 export class RawAnswer {
@@ -171,7 +174,12 @@ export function handlersOf(
       const query = `?from=${from}${follow === 'false' ? '' : `&follow=${follow}`}`
       return relayed(view.jobStream(id, `/output/${id}${query}`))
     },
-    jobInput: ({ id }, request) => relayed(view.jobStream(id, `/input/${id}`, request)),
+    jobInput: ({ id }, request) => {
+      // The input of a console or an import may last for hours.
+      liftTimeLimit(request)
+      request.socket.setKeepAlive(true, INPUT_PROBE_MS)
+      return relayed(view.jobStream(id, `/input/${id}`, request))
+    },
     front: () =>
       front() ?? refuse('this member is a node: send this request to the admin port of a front'),
     upstreams: () => ofFront().list(),

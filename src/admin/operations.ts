@@ -23,6 +23,7 @@ import {
   type WorkerDetail,
   type WorkerInfo,
 } from '../wire/rpc.ts'
+import { type CommandScheduleInfo, commandSpec } from '../wire/runs.ts'
 import type { ScheduleInfo, StoredState, StoredWorkers } from '../wire/stored.ts'
 import { type DeployReport, PACES, type Plan, TRIAL_MS_MAX, type TrialInfo } from '../wire/trial.ts'
 import type { ForcedFrontDrainReport, FrontDrainReport } from './address-info.ts'
@@ -56,7 +57,8 @@ import {
 } from './queries.ts'
 import { type ReplacedOrders, replacedReport } from './replaced-report.ts'
 import type { RequestDetail } from './request-detail.ts'
-import { jobsText, schedulesText } from './text.ts'
+import { SCHEDULE_COLUMNS } from './schedule-text.ts'
+import { jobsText, table } from './text.ts'
 import type { UpstreamInfo } from './upstream-info.ts'
 
 const PAGE_WORKERS = 100
@@ -73,6 +75,13 @@ const RESTART_CHECK_MS = 40_000
 const onNode: readonly ErrorCode[] = [
   'ARIES_E_BAD_REQUEST',
   'ARIES_E_NODE_UNKNOWN',
+  'ARIES_E_NODE_UNREACHABLE',
+]
+const onRun: readonly ErrorCode[] = [
+  'ARIES_E_BAD_REQUEST',
+  'ARIES_E_UNAUTHORIZED',
+  'ARIES_E_NO_TARGET',
+  'ARIES_E_STORE',
   'ARIES_E_NODE_UNREACHABLE',
 ]
 const onJob: readonly ErrorCode[] = [
@@ -216,15 +225,15 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
   schedules: operation({
     http: 'GET /api/schedules',
     place: 'any-node',
-    does: 'Lists the schedules of the configuration with their next times.',
-    answers: answer<readonly ScheduleInfo[]>(
+    does: 'Lists the schedules of the configuration with their next times, and the last runs of those with a command.',
+    answers: answer<readonly (ScheduleInfo | CommandScheduleInfo)[]>(
       'In the order of their names. After a change of the configuration, `nextMs` is briefly null, until the worker has set the alarm.',
     ),
     errors: ['ARIES_E_STORE', 'ARIES_E_NODE_UNREACHABLE'],
     command: {
       summary: 'show the schedules of the configuration with their next times',
       example: 'aries schedules',
-      text: schedulesText,
+      text: (all) => table(SCHEDULE_COLUMNS, all),
     },
   }),
   logs: operation({
@@ -378,6 +387,26 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
     params: ({ body }) => jobSpec(body),
     // Long enough to try several nodes in turn.
     timeoutMs: 30_000,
+  }),
+  runcommand: operation({
+    http: 'POST /api/jobs/command',
+    place: 'any-node',
+    does: 'Starts a command of the current release as a job, at once. `node` chooses its node. With `terminal`, it is a console for `aries run`.',
+    answers: answer<JobInfo>('The job.'),
+    body: '{"words":["npx","knex","seed:run"]}',
+    errors: [...onRun, 'ARIES_E_RELEASE_REFUSED', 'ARIES_E_OVERLOADED'],
+    params: ({ body }) => commandSpec(body),
+    timeoutMs: 60_000,
+  }),
+  runschedule: operation({
+    http: 'POST /api/jobs/schedule',
+    place: 'any-node',
+    does: 'Starts the command of a schedule now, unless its last run goes on.',
+    answers: answer<JobInfo>('The job.'),
+    body: '{"name":"nightly"}',
+    errors: [...onRun, 'ARIES_E_JOB_REFUSED'],
+    params: ({ body }) => ({ name: String(body['name']) }),
+    timeoutMs: 60_000,
   }),
   job: operation({
     http: 'GET /api/jobs/{id}',

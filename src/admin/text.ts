@@ -1,6 +1,5 @@
 import { stripVTControlCharacters, styleText } from 'node:util'
 import { formatAddress } from '../base/address.ts'
-import type { AlarmRule } from '../base/alarm-rule.ts'
 import { formatWorkerId } from '../base/identity.ts'
 import { compareNaturally } from '../base/natural-order.ts'
 import { moduleName } from '../config/module-name.ts'
@@ -8,7 +7,6 @@ import { listOf, positionOf, urlsOf } from '../config/routes.ts'
 import type { WantedValue } from '../config/schema/routes.ts'
 import type { Backend, Route } from '../config/schema.ts'
 import { isRegexPath } from '../config/text/key-parts.ts'
-import { formatQuantity } from '../config/text/units.ts'
 import type { CandidateCost, Decision } from '../placement/types.ts'
 import { exitCodeOfJob, type JobInfo } from '../wire/job.ts'
 import type {
@@ -19,7 +17,6 @@ import type {
   WorkerInfo,
   WorkerTraffic,
 } from '../wire/rpc.ts'
-import type { ScheduleInfo } from '../wire/stored.ts'
 import type { ClusterInfo, ClusterMember, RouteInfo } from './api.ts'
 
 const CONTROL = /[\p{Cc}\u2028\u2029]/gu
@@ -130,6 +127,7 @@ export function notesOf(
       | 'storeOutage'
       | 'storeStandbyMissingSinceMs'
       | 'codeWarnings'
+      | 'scheduleWarnings'
       | 'traffic'
     >)[],
 ): string[] {
@@ -144,6 +142,7 @@ export function notesOf(
     ...oneCopyWarnings(statuses),
     ...slowStoreWarnings(statuses),
     ...sick,
+    ...new Set(statuses.flatMap(({ scheduleWarnings = [] }) => scheduleWarnings)),
     ...own,
     ...ofMembers,
   ]
@@ -350,26 +349,6 @@ function decisionLines(decision: Decision, which = 'last decision'): string[] {
   ]
 }
 
-const SCHEDULE_COLUMNS: readonly Column<ScheduleInfo>[] = [
-  { title: 'SCHEDULE', widthMax: 40, cell: ({ name }) => name },
-  { title: 'WORKER', widthMax: 60, cell: formatWorkerId },
-  { title: 'RULE', cell: ({ rule }) => ruleText(rule) },
-  { title: 'NEXT', cell: ({ nextMs }) => (nextMs === null ? '-' : new Date(nextMs).toISOString()) },
-  {
-    title: 'NOTE',
-    cell: ({ attempts: n }) => (n === 0 ? '' : `its alarm failed ${n} times, and will be retried`),
-  },
-]
-
-export function schedulesText(schedules: readonly ScheduleInfo[]): string {
-  if (schedules.length === 0) return 'the configuration has no schedules'
-  return table(SCHEDULE_COLUMNS, schedules)
-}
-
-function ruleText({ everyMs, cron, timeZone }: AlarmRule): string {
-  return cron === undefined ? `every ${formatQuantity(everyMs, 'ms')}` : `${cron} ${timeZone}`
-}
-
 const JOB_COLUMNS: readonly Column<JobInfo>[] = [
   { title: 'JOB', cell: ({ id }) => id },
   { title: 'STATE', cell: ({ state }) => state },
@@ -392,8 +371,8 @@ export function jobsText(jobs: readonly JobInfo[], { all }: { readonly all?: boo
   return all ? 'there are no jobs' : 'no job is running; --all shows ended jobs'
 }
 
-function jobNote({ runs, why }: JobInfo): string {
-  return [runs > 1 && `run ${runs}`, why].filter(Boolean).join('; ')
+function jobNote({ kind, runs, why }: JobInfo): string {
+  return [kind, runs > 1 && `run ${runs}`, why].filter(Boolean).join('; ')
 }
 
 function exitText({ state, exitCode, signal }: JobInfo): string {

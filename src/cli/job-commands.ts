@@ -4,7 +4,10 @@ import { harmless } from '../admin/text.ts'
 import { AriesError } from '../base/errors.ts'
 import { OutputDecoder } from '../node/commands/relay/job-output.ts'
 import { exitCodeOfJob, type JobInfo, type JobSpec } from '../wire/job.ts'
+import type { Terminal } from '../wire/runs.ts'
 import { type AdminClient, changing, withClient } from './admin/client.ts'
+import { nameCluster } from './admin/which-cluster.ts'
+import { attachConsole } from './console.ts'
 import { followJob, jsonPrinter, printOutput, printTail, printText } from './job-output.ts'
 import type { ReadOptions } from './terminal/options.ts'
 import { EXIT, onReaderGone, print, printJson, remark } from './terminal/output.ts'
@@ -19,11 +22,16 @@ export async function logs(id: string, options: LogsOptions): Promise<void> {
   const { follow, tail, json } = options
   const printFrame = json ? jsonPrinter() : printText
   await withClient(options, async (client) => {
+    const { state, kind } = await client.call('job', { id })
+    if (kind === 'console')
+      throw new AriesError(
+        'ARIES_E_BAD_REQUEST',
+        `job ${id} is a console, whose output is never stored`,
+      )
     if (follow) {
       await followJob(client, id, { tail, printFrame })
       return
     }
-    const { state } = await client.call('job', { id })
     if (state === 'queued') remark(`job ${id} is queued`)
     else if (tail === undefined)
       await printOutput(client, id, new OutputDecoder(), 'false', printFrame)
@@ -42,15 +50,28 @@ export interface RunJobOptions extends ReadOptions {
   readonly restart?: boolean
   readonly detach?: boolean
   readonly input: boolean
+  /** `--` stands before the first word. */
+  readonly isCommand?: boolean
+  readonly node?: string
 }
 
-/** `aries run <module> [args…]`: resolves with the exit code of the job. */
+/** `aries run <module> [args…]` and `aries run -- <program> [args…]`: resolves with the exit code of the job. */
 export async function run(
   module: string,
   args: readonly string[],
   options: RunJobOptions,
 ): Promise<number> {
-  const { cpu, memory, priority, restart = false, detach = false, json } = options
+  const { cpu, memory, priority, restart = false, detach = false, json, isCommand, node } = options
+  if (isCommand && (cpu !== 1 || memory !== 0 || priority !== 0 || restart)) {
+    const words =
+      '--cpu, --memory, --priority and --restart are only for modules; a command reserves nothing, starts at once, and runs once'
+    throw new AriesError('ARIES_E_USAGE', words)
+  }
+  if (!isCommand && node !== undefined)
+    throw new AriesError(
+      'ARIES_E_USAGE',
+      '--node is only for a command, as in `aries run --node n1 -- bash`',
+    )
   const input = options.input && !detach && isPiped()
   const spec: JobSpec = {
     module: moduleOf(module),
@@ -62,14 +83,30 @@ export async function run(
     input,
     attached: !detach,
   }
-  const submit = (client: AdminClient): Promise<JobInfo> => client.call('jobsubmit', spec)
+  const submit = async (client: AdminClient, terminal?: Terminal): Promise<JobInfo> => {
+    if (!isCommand) return client.call('jobsubmit', spec)
+    await nameCluster(client, options)
+    const own = { ...(node !== undefined && { node }), ...(terminal && { terminal }) }
+    return client.call('runcommand', { words: [module, ...args], input, attached: !detach, ...own })
+  }
+  if (isCommand && options.input && !detach && process.stdin.isTTY && process.stdout.isTTY) {
+    const { columns, rows } = process.stdout
+    return withClient(options, async (client) => {
+      const started = await submit(client, { type: process.env['TERM'] ?? '', columns, rows })
+      const job = await attachConsole(client, started)
+      if (json) remark(JSON.stringify(job))
+      return endOf(job, json, false)
+    })
+  }
   if (detach) {
-    const job = await changing(options, submit)
+    const job = await (isCommand
+      ? withClient(options, submit)
+      : changing(options, (client) => submit(client)))
     if (json) printJson(job)
     else print(job.id)
     return EXIT.ok
   }
-  // The output belongs to the job, so the name of the cluster is not printed.
+  // The output belongs to a module, so the name of its cluster is not printed.
   return withClient(options, async (client) => {
     const signals = handleSignals(client)
     try {

@@ -1,4 +1,5 @@
 import { COPY_COLUMNS, copyRows } from '../admin/copy-rows.ts'
+import { RUN_COLUMNS, runRows } from '../admin/schedule-text.ts'
 import {
   age,
   bytes,
@@ -54,6 +55,9 @@ export async function ps(options: PsOptions): Promise<void> {
     return
   }
   const copies = copyRows(statuses)
+  const runs = runRows(statuses)
+  if (runs.length > 0)
+    print(table(RUN_COLUMNS, runs) + (workers.length + copies.length > 0 ? '\n' : ''))
   if (copies.length > 0) {
     const columns = COPY_COLUMNS.map((each) => ({ ...each, title: each.title.toUpperCase() }))
     print(table(columns, copies) + (workers.length > 0 ? '\n' : ''))
@@ -71,7 +75,7 @@ export async function ps(options: PsOptions): Promise<void> {
     print('the nodes that responded list no worker')
   } else if (workers.length === 0 && after !== undefined) {
     print(`no worker comes after ${formatWorkerId(after)}`)
-  } else if (workers.length + copies.length === 0) {
+  } else if (workers.length + copies.length + runs.length === 0) {
     print('no worker is open; the first request to a worker opens it')
   }
 }

@@ -366,7 +366,7 @@ class NodeRestart {
     )
   }
 
-  /** Throws if a job runs on the node. Only a drain would wait for jobs or move them. */
+  /** Throws if a job runs on the node. Only a drain would wait for jobs or move them. A stop waits for runs itself. */
   async #mustHaveNoJob(): Promise<void> {
     const job = await this.#runningJob()
     if (job)
@@ -379,7 +379,9 @@ class NodeRestart {
   async #runningJob(): Promise<string | undefined> {
     try {
       const jobs = await this.#client.call('jobs')
-      const job = jobs.find(({ node, state }) => node === this.#id && state === 'running')
+      const job = jobs.find(
+        ({ node, state, kind }) => node === this.#id && state === 'running' && !kind,
+      )
       return job && `job ${job.id}`
     } catch (error) {
       if ((error as AriesError).code !== 'ARIES_E_STORE') throw error

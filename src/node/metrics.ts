@@ -133,6 +133,23 @@ export const NODE_METRICS: MetricTable<NodeFigures> = [
     (f) => f.commands.map(({ command, hangs }) => [{ command }, hangs]),
     'command',
   ),
+  counter(
+    'aries_node_schedule_runs_total',
+    'Due times of each scheduled command in the whole cluster, and its runs by hand, by outcome: `succeeded`, `failed`, `lost` or `skipped`. All nodes report the same.',
+    (f) =>
+      f.schedules.flatMap(([schedule, { totals }]) =>
+        Object.entries(totals).map(([outcome, n]) => [{ schedule, outcome }, n] as const),
+      ),
+    'schedule',
+    'outcome',
+  ),
+  gauge(
+    'aries_node_schedule_due_timestamp_seconds',
+    'The next due time of each scheduled command. It lies in the past while no node starts the command.',
+    (f) =>
+      f.schedules.map(([schedule, { nextMs }]) => [{ schedule }, (nextMs ?? Infinity) / 1_000]),
+    'schedule',
+  ),
   gauge('aries_node_jobs', 'Jobs that run on this node.', (f) => f.jobs.running),
   counter(
     'aries_node_jobs_ended_total',

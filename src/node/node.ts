@@ -113,6 +113,7 @@ export class Node {
     for (const scan of parts.alarmScans) scan.start()
     parts.scheduled.set(this.#config.classes)
     parts.jobs.start()
+    void parts.commandRuns.scheduler.round()
   }
 
   /** True when no other node could take a worker now. */
@@ -149,7 +150,10 @@ export class Node {
     } else await parts.gossip.leave()
     let isStopping = true
     if (this.#stopMs !== undefined) void parts.runningWork.hurryStop(this.#stopMs, () => isStopping)
-    const programsEnded = Promise.all([parts.copies.end(true), parts.jobs.stop()])
+    const programsEnded = Promise.all([
+      parts.copies.end(true),
+      parts.commandRuns.stop(() => parts.jobs.stop()),
+    ])
     await Promise.all([parts.children.stop(planned), programsEnded.then(() => parts.relay.close())])
     isStopping = false
     await Promise.all([parts.lease.stop(), planned && parts.gossip.leave()])
@@ -178,6 +182,7 @@ export class Node {
     if (finishTimeoutMs !== this.#config.finishTimeoutMs)
       children.hosts.tellAll('finish-timeout', { finishTimeoutMs })
     const classes = withFormerlyScheduled(this.#config.classes, config.classes)
+    this.#parts.commandRuns.acceptedConfig()
     this.#config = { ...config, classes }
     children.declare(this.#config)
     scheduled.set(classes)
@@ -203,8 +208,12 @@ export class Node {
     const { clock } = this.#deps.world
     const commandMs = clock.nowMs()
     const cutBefore = runningWork.cut
-    const [report, commands] = await Promise.all([this.#moveOff(), this.#parts.copies.drain()])
     const isWanted = (): boolean => admission.draining
+    const [report, commands] = await Promise.all([
+      this.#moveOff(),
+      this.#parts.copies.drain(),
+      this.#parts.commandRuns.finish(isWanted),
+    ])
     const isBlocked =
       report.left.length === 0 &&
       (await runningWork.finish({ commandMs, isEmpty: !this.isAlone, isWanted })).isBlocked
@@ -225,12 +234,16 @@ export class Node {
     const { open, waits, runningWork, copies } = this.#parts
     const commandMs = this.#deps.world.clock.nowMs()
     this.#stopMs = commandMs
+    const runsEnded = this.#parts.commandRuns.leave()
+    // The only node serves meanwhile.
+    if (this.isAlone) await runsEnded
     copies.leave()
     if (!this.isAlone) {
       const moving = this.#moveOff().then(() => true)
       for (let spentMs = 0; spentMs < STOP_DRAIN_MS; spentMs += waits.isWaiting ? 0 : STOP_CHECK_MS)
         if (await Promise.race([moving, sleep(this.#deps.world.clock, STOP_CHECK_MS)])) break
     }
+    await runsEnded
     const isEmpty = !this.isAlone && open.count === 0
     await runningWork.finish({ commandMs, isEmpty, isWanted: () => true })
     await copies.end(false)
@@ -264,6 +277,8 @@ export class Node {
   status(): NodeStatusInfo {
     const { lease, writeTest, children, jobs, watch, deploy, admission, copies } = this.#parts
     const codeWarnings = [...deploy.warnings, ...commandFailures(copies).map(withoutOutput)]
+    const { runs } = jobs.own
+    const scheduleWarnings = this.#parts.commandRuns.scheduler.warnings
     const waitsFor = this.#init.waitsFor()
     const minority = admission.minorityNote()
     const otherStore = waitsFor === undefined ? this.#deps.storeCheck?.note : undefined
@@ -298,6 +313,7 @@ export class Node {
         this.#parts.scaler.note,
         deploy.note,
         this.#parts.runningWork.note,
+        this.#parts.commandRuns.note,
         this.#deps.member.stopPhase !== undefined && 'it is stopping',
         admission.draining && 'draining',
         admission.cordoned && 'cordoned',
@@ -307,7 +323,9 @@ export class Node {
       // The notes about the cluster name the members.
       lastNotes: [hasOtherMap && 'it accepts no new workers until the cluster files are the same'],
       requestsPerSecond: children.requestsPerSecond + this.#copyRequests.perSecond,
-      runningJobs: jobs.counts.running,
+      runningJobs: jobs.counts.running - runs.length,
+      ...(runs.length > 0 && { runs }),
+      ...(scheduleWarnings.length > 0 && { scheduleWarnings }),
       ...(admission.draining && this.#isDrainedForRestart && { isDrainedForRestart: true }),
       ...(commitMs !== undefined && { commitMs }),
       ...(oldSnapshot && { oldSnapshot }),
@@ -373,6 +391,7 @@ export class Node {
       pool: children.pools.stats,
       host: children.hosts.stats,
       jobs: jobs.counts,
+      schedules: this.#parts.commandRuns.scheduler.records,
       commands: commandFigures(this.#parts.copies),
     }
   }

@@ -23,6 +23,7 @@ import {
   type WorkerInfo,
   type WorkersQuery,
 } from '../wire/rpc.ts'
+import { commandSpec } from '../wire/runs.ts'
 import type { NodeControl } from './init.ts'
 import { notOwner } from './ownership/search.ts'
 import type { NodeParts } from './parts.ts'
@@ -54,8 +55,13 @@ const FUNCTIONS: NodeFunctions = {
   state: async ({ store }, params) =>
     (await import('./stored.ts')).storedState(store, workerId(params), params),
   stored: async ({ store }, query) => (await import('./stored.ts')).storedWorkers(store, query),
-  schedules: async ({ store, config }) =>
-    (await import('./stored.ts')).storedSchedules(store, config().classes),
+  schedules: async ({ store, config, commandRuns }) => {
+    const ofWorkers = await (await import('./stored.ts')).storedSchedules(store, config().classes)
+    const all = [...ofWorkers, ...(await commandRuns.scheduler.list())]
+    return all.sort((a, b) => (a.name < b.name ? -1 : 1))
+  },
+  runschedule: async ({ commandRuns }, { name }) => commandRuns.submit({ schedule: String(name) }),
+  runcommand: async ({ commandRuns }, spec) => commandRuns.submit({ command: commandSpec(spec) }),
   move: async ({ placer, mover, peers, open, waits, node }, params) => {
     const [id, to] = [workerId(params), String(params.to)]
     // A target that takes no workers is reported at once.

@@ -28,6 +28,7 @@ import { PinGuard } from './deploy/pin-guard.ts'
 import { Runs } from './deploy/runs.ts'
 import { Drain } from './drain.ts'
 import type { NodeDeps, NodeInit } from './init.ts'
+import { CommandRuns } from './jobs/command-runs.ts'
 import { Jobs } from './jobs/jobs.ts'
 import { LoadReporter } from './load/load-reporter.ts'
 import { MemoryGuard } from './load/memory-guard.ts'
@@ -458,6 +459,28 @@ export function nodeParts(
       acceptsJobs: () => admission.refusal() === undefined && !admission.isSick,
     },
   )
+  const commandRuns = new CommandRuns(
+    {
+      table: jobs.table,
+      own: jobs.own,
+      store,
+      relay,
+      membership: gossip,
+      placer,
+      peers,
+      finishTime,
+      log,
+      world,
+    },
+    {
+      node,
+      isDev: init.isDev,
+      incarnation,
+      currentConfig: config,
+      acceptedRelease: () => migrations()?.accepted,
+      refusal: () => admission.refusal(),
+    },
+  )
   const concurrency = (): number => config().move.concurrency
   const drainDeps = { open, placer, mover, applications, log, world }
   const drainInit = { node, concurrency, workOf: (id: WorkerId) => balancer.workOf(id) }
@@ -657,6 +680,7 @@ export function nodeParts(
     memory,
     scheduled,
     jobs,
+    commandRuns,
     load,
     printed,
     recovery,

@@ -2,6 +2,7 @@
 import type { WorkerId } from '../base/identity.ts'
 import { JOBS_LIMIT_MAX, jobId } from '../wire/job.ts'
 import type { Rpc } from '../wire/rpc.ts'
+import { commandSpec } from '../wire/runs.ts'
 import type { CopyRequests } from './copy-requests.ts'
 import {
   type CallDeps,
@@ -85,6 +86,14 @@ export function rpcHandlers(deps: CallDeps, copyRequests: CopyRequests): RpcHand
       return { port: host.port }
     },
     jobhint: async ({ id }) => ({ started: await deps.jobs.hint(jobId(id)) }),
+    startrun: async (order) => {
+      const wanted =
+        'schedule' in order
+          ? { schedule: String(order.schedule) }
+          : { command: commandSpec(order.command) }
+      await deps.commandRuns.start({ ...wanted, id: jobId(order.id) })
+      return {}
+    },
     jobs: async ({ past, limit }) => {
       const most = Number.isInteger(limit) && limit > 0 ? limit : JOBS_LIMIT_MAX
       return deps.jobs.list(past === true, Math.min(most, JOBS_LIMIT_MAX))

@@ -2,12 +2,12 @@ import type { IncomingMessage, Server, ServerResponse } from 'node:http'
 import type { Socket } from 'node:net'
 import { type Duplex, Readable } from 'node:stream'
 import type { NodeCalls } from '../admin/operations.ts'
+import { createLimitedServer } from '../admin/request-limit.ts'
 import { AriesError, toAriesError } from '../base/errors.ts'
 import { parseWorkerId } from '../base/identity.ts'
 import type { Tokens } from '../base/keys.ts'
 import { closeNow, listenOn } from '../base/listen.ts'
 import type { Logger } from '../base/log.ts'
-import { createServer } from '../base/node-http.ts'
 import { isOfOtherUser, otherUserRefused } from '../net/local-user.ts'
 import { acceptTls, canBeRead, plainRefused, type TlsAcceptor } from '../net/member-tls.ts'
 import { resetWhenStuck } from '../net/stuck-path.ts'
@@ -60,9 +60,8 @@ export class RpcServer {
   constructor(deps: RpcServerDeps, { tokens }: { tokens: Tokens }) {
     this.#deps = deps
     this.#tokens = tokens
-    this.#server = createServer({ keepAliveTimeout: 60_000 }, (request, response) => {
-      void this.#serve(request, response)
-    })
+    this.#server = createLimitedServer((request, response) => void this.#serve(request, response))
+    this.#server.keepAliveTimeout = 60_000
     const [serve] = this.#server.listeners('connection') as ((stream: Duplex) => void)[]
     this.#tls = acceptTls(this.#server, tokens)
     this.#server.on('connection', resetWhenStuck)

@@ -1,4 +1,4 @@
-/** A job is a module that runs once, in its own process, on the node where it costs least. */
+/** A job is a module or command that runs once, in its own process, on the node where it costs least. */
 import { constants } from 'node:os'
 import { AriesError } from '../base/errors.ts'
 import type { JobState } from '../store/store.ts'
@@ -51,7 +51,11 @@ export interface JobInfo extends JobSpec {
   readonly why?: string
   /** It runs `push.before`, and `module` is that command. It ends with the lease of its node, and never runs again. */
   readonly isOfPush?: boolean
-  /** Such a job was told to end: by an operator, its time limit or the stop of its node. */
+  /** Set for a run: see `runs.ts`. `module` is the name of its schedule, or its program. */
+  readonly kind?: 'schedule' | 'command' | 'console'
+  /** Of a console. False: its node cannot open a pseudo-terminal. */
+  readonly hasTerminal?: boolean
+  /** A job of a push or schedule was told to end: by an operator, its time limit or the stop of its node. */
   readonly wasStopped?: boolean
   /** Only in responses, for running jobs whose node responded. */
   readonly usage?: { readonly cpu: number; readonly memoryBytes: number }

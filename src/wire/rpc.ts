@@ -11,6 +11,7 @@ import type { CopiesQuestion, CopyInfo, CopyList } from './copies.ts'
 import type { ChangedNotes, KnownNotes, NoteChange } from './front-notes.ts'
 import type { JobInfo, JobUsage } from './job.ts'
 import type { PrintedLine, PrintedQuery } from './printed.ts'
+import type { RunInfo, RunOrder } from './runs.ts'
 import type { Aborted, ClassEvidence } from './slow-turns.ts'
 import type { NodeReport, TrialOrder } from './trial.ts'
 
@@ -336,6 +337,8 @@ export interface Rpc {
   }
   /** The chosen node: start the queued jobs that fit, including this one if there is room. */
   jobhint: { params: { readonly id: string }; result: { readonly started: boolean } }
+  /** The chosen node: start this run. */
+  startrun: { params: RunOrder; result: Record<string, never> }
   /** Any node: the jobs of the cluster. `past` includes the jobs that have ended. */
   jobs: { params: { readonly past: boolean; readonly limit: number }; result: readonly JobInfo[] }
   /** The node itself: resource usage of its jobs, by id. */
@@ -413,8 +416,12 @@ export interface NodeStatusInfo {
   readonly requestsPerSecond?: number
   /** Requests in flight at its copies. Placement does not price them, so its load lacks them. */
   readonly copyRequests?: number
-  /** Jobs that run there; absent for a front. */
+  /** Jobs that run there, without `runs`; absent for a front. */
   readonly runningJobs?: number
+  /** Its scheduled runs, and those of `aries run --`. */
+  readonly runs?: readonly RunInfo[]
+  /** Failed and skipped runs of the whole cluster. */
+  readonly scheduleWarnings?: readonly string[]
   /** Of a node: the median time of its commits in the last seconds. Absent: it had none. */
   readonly commitMs?: number
   /** Of a node: a snapshot that has kept PostgreSQL from removing old versions of rows for at least 15 s. */

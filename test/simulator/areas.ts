@@ -16,6 +16,7 @@ import { placementArea } from './placement-area.ts'
 import { pushesArea } from './pushes/area.ts'
 import { rebalanceArea } from './rebalance-area.ts'
 import { requestsArea } from './requests-area.ts'
+import { schedulesArea } from './schedules-area.ts'
 import { healthyArea, hoursArea, sicknessArea } from './sickness-area.ts'
 
 /** All areas of `npm run sim`. */
@@ -34,6 +35,7 @@ export const areas: readonly SimArea[] = [
   pushesArea,
   copiesArea,
   countedArea,
+  schedulesArea,
   addressesArea,
   healthyArea,
   hoursArea,

@@ -60,6 +60,7 @@ const TOPICS: Readonly<Record<string, Readonly<Record<string, string>>>> = {
     closeAttempts: 'a close handler keeps crashing hosts.',
     blockedThread: 'a task blocks a shared thread for {BLOCKED_MS_MAX}.',
     jobMemory: 'a job requests more memory than any node has.',
+    jobCommands: '64 commands and consoles of `aries run --` run at one node.',
     jobReaders: '{FOLLOWERS_MAX} clients follow the output of jobs at one node.',
   },
   'Cloudflare projects': {

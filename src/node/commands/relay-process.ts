@@ -41,6 +41,7 @@ interface Run {
   /** The relay has ended in this way, and has taken the program with it. */
   readonly onLost: (why: string) => void
   pid?: number | undefined
+  onShown?: ((bytes: Uint8Array) => Promise<void>) | undefined
 }
 
 /** Runs the processes of copies. */
@@ -94,11 +95,12 @@ export class RelayProcess {
   }
 
   /** `gone` always follows, but never during this call. */
-  startJob(job: JobStart, gone: JobEvents['gone']): void {
+  startJob(job: JobStart, gone: JobEvents['gone'], onShown?: Run['onShown']): void {
     const { id } = job
     const child = this.#add(id, { gone }, (how) => {
       gone({ id, end: { exitCode: null, signal: null, why: `it ${how}` }, isKnown: false })
     })
+    this.#runs.get(id)!.onShown = onShown
     child.tell('startJob', { job })
   }
 
@@ -171,6 +173,7 @@ export class RelayProcess {
         this.#usages = usages
       },
       printed: ({ lines }) => this.#deps.copies?.onPrinted(lines),
+      shown: async ({ id, bytes }) => this.#runs.get(id)?.onShown?.(bytes),
       limit: addLimitCount,
     })
     // `onExit` reports a start that has failed.

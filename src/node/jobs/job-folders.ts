@@ -15,10 +15,12 @@ export interface JobModule {
 export async function findModule(module: string, folders: readonly string[]): Promise<JobModule> {
   if (folders.length === 0)
     refuse(
-      '`jobs.folders` is empty in the configuration; list the folders whose modules may run as jobs there',
+      '`jobs.folders` is empty in the configuration; list the folders whose modules may run as jobs there, or write `aries run -- COMMAND`',
     )
   if (!ENDINGS.has(extname(module))) {
-    refuse(`"${module}" is not a module: it must end with ${[...ENDINGS].join(', ')}`)
+    refuse(
+      `"${module}" is not a module: it must end with ${[...ENDINGS].join(', ')}; for a command, write \`aries run -- ${module}\``,
+    )
   }
   for (const named of folders) {
     const folder = await realpath(named).catch(() => undefined)

@@ -1,5 +1,6 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { Readable } from 'node:stream'
+import { liftTimeLimit } from '../../admin/request-limit.ts'
 import { sendStream } from '../../wire/send-stream.ts'
 import type { FollowMode, Jobs } from './jobs.ts'
 
@@ -21,9 +22,10 @@ export async function serveJobStream(
   const [, output, from, follow] = (method === 'GET' && OUTPUT.exec(url)) || []
   if (output !== undefined) {
     const isRead = (): boolean => !response.destroyed
-    const frames = Readable.from(
-      jobs.output(output, Number(from), (follow ?? 'false') as FollowMode, isRead),
-    )
+    const live = follow === 'whole' ? jobs.own.consoles.get(output)?.takeOutput() : undefined
+    const frames =
+      live ??
+      Readable.from(jobs.output(output, Number(from), (follow ?? 'false') as FollowMode, isRead))
     response.writeHead(200, { 'content-type': OUTPUT_TYPE })
     response.flushHeaders()
     await sendStream(frames, response)
@@ -31,6 +33,7 @@ export async function serveJobStream(
   }
   const [, input] = (method === 'POST' && INPUT.exec(url)) || []
   if (input === undefined) return false
+  liftTimeLimit(request)
   await jobs.input(input, request)
   // Input that the job did not take would be parsed as the next request.
   const connection = request.complete ? 'keep-alive' : 'close'

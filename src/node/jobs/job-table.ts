@@ -1,3 +1,4 @@
+import { randomUUID } from 'node:crypto'
 import { AriesError } from '../../base/errors.ts'
 import { limitError } from '../../base/limits.ts'
 import type { JobList, JobRecord, JobRoom, JobStore } from '../../store/store.ts'
@@ -18,6 +19,32 @@ interface JobTableInit {
   readonly node: string
   readonly incarnation: () => number
   readonly queueMax: number
+}
+
+export function newJob(id: string, module: string, queuedMs: number): JobInfo {
+  return {
+    id,
+    module,
+    args: [],
+    priority: 0,
+    cpu: 1,
+    memoryBytes: 0,
+    restart: false,
+    input: false,
+    attached: false,
+    state: 'queued',
+    node: null,
+    runs: 0,
+    queuedMs,
+    startedMs: null,
+    endedMs: null,
+    exitCode: null,
+    signal: null,
+  }
+}
+
+export function newJobId(): string {
+  return randomUUID().replaceAll('-', '').slice(0, 10)
 }
 
 /** The jobs of the cluster in the store. */

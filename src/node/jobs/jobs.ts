@@ -1,4 +1,3 @@
-import { randomUUID } from 'node:crypto'
 import { readdir, rm } from 'node:fs/promises'
 import { availableParallelism } from 'node:os'
 import { dirname, join } from 'node:path'
@@ -25,7 +24,7 @@ import type { RelayProcess } from '../commands/relay-process.ts'
 import type { Placer } from '../placement/placer.ts'
 import { findModule } from './job-folders.ts'
 import { JobStarter } from './job-starter.ts'
-import { JobTable } from './job-table.ts'
+import { JobTable, newJob, newJobId } from './job-table.ts'
 import { OwnJobs } from './own-jobs.ts'
 import { PushJobs } from './push-jobs.ts'
 
@@ -63,10 +62,10 @@ interface JobsInit {
 /** Manages the jobs of the cluster from one node. */
 export class Jobs {
   readonly ofPushes: PushJobs
+  readonly table: JobTable
+  readonly own: OwnJobs
   readonly #deps: JobsDeps
   readonly #init: JobsInit
-  readonly #table: JobTable
-  readonly #own: OwnJobs
   readonly #starter: JobStarter
   #tidying: TimerHandle | undefined
   #followers = 0
@@ -77,15 +76,15 @@ export class Jobs {
     const limits = init.config.jobs
     this.#deps = deps
     this.#init = init
-    this.#table = new JobTable({ store }, { node, incarnation, queueMax: limits.queueMax })
-    this.#own = new OwnJobs(
-      { table: this.#table, relay, log, world },
+    this.table = new JobTable({ store }, { node, incarnation, queueMax: limits.queueMax })
+    this.own = new OwnJobs(
+      { table: this.table, relay, log, world },
       { node, limits, nodeEnv: init.config.codeStart?.nodeEnv },
       { jobEnded: () => this.#onJobEnded(), jobStarted: init.jobStarted },
     )
-    this.ofPushes = new PushJobs({ table: this.#table, own: this.#own, clock: world.clock }, init)
+    this.ofPushes = new PushJobs({ table: this.table, own: this.own, clock: world.clock }, init)
     this.#starter = new JobStarter(
-      { table: this.#table, own: this.#own, log, world },
+      { table: this.table, own: this.own, log, world },
       {
         node,
         limits,
@@ -93,7 +92,7 @@ export class Jobs {
         capacity: () => this.#capacity,
         room: () => {
           const used = membership.member(node)?.load?.memoryBytes ?? 0
-          return this.#own.room(this.#capacity, used)
+          return this.own.room(this.#capacity, used)
         },
         nodes: () => membership.members().length,
       },
@@ -101,15 +100,15 @@ export class Jobs {
   }
 
   get counts(): OwnJobs['counts'] {
-    return this.#own.counts
+    return this.own.counts
   }
 
   get workingDirectories(): string[] {
-    return this.#own.workingDirectories
+    return this.own.workingDirectories
   }
 
   get usages(): readonly JobUsage[] {
-    return this.#own.usages
+    return this.own.usages
   }
 
   start(): void {
@@ -122,11 +121,11 @@ export class Jobs {
   async stop(): Promise<void> {
     this.#starter.stop()
     this.#tidying?.cancel()
-    await this.#own.stop()
+    await this.own.stop()
   }
 
   onLeaseGranted(): void {
-    this.#own.adopt().catch((error) => {
+    this.own.adopt().catch((error) => {
       this.#deps.log.warn(
         { err: toAriesError(error) },
         'could not record the jobs of this node in the store, so `aries jobs` may show old states; check the store',
@@ -135,12 +134,12 @@ export class Jobs {
   }
 
   onLeaseLost(): void {
-    this.#own.fence()
+    this.own.fence()
   }
 
   /** Waits for the jobs of this node. Resolves with the ids of those that still run. */
   drain(stillWanted: () => boolean): Promise<readonly string[]> {
-    return this.#own.drain(this.#init.config.jobs.drainMs, stillWanted)
+    return this.own.drain(this.#init.config.jobs.drainMs, stillWanted)
   }
 
   /** Has a job started on the cheapest node, or queues it when no node has room. */
@@ -156,19 +155,8 @@ export class Jobs {
         `a node has ${room.cpu} cores and ${memoryMib} MiB of memory for jobs, and the job requests more`,
       )
     }
-    const info: JobInfo = {
-      ...spec,
-      id: randomUUID().replaceAll('-', '').slice(0, 10),
-      state: 'queued',
-      node: null,
-      runs: 0,
-      queuedMs: this.#deps.world.clock.wallMs(),
-      startedMs: null,
-      endedMs: null,
-      exitCode: null,
-      signal: null,
-    }
-    if (!(await this.#table.make(info))) return this.submit(spec)
+    const info = { ...newJob(newJobId(), spec.module, this.#deps.world.clock.wallMs()), ...spec }
+    if (!(await this.table.make(info))) return this.submit(spec)
     await this.#place(info)
     return this.info(info.id)
   }
@@ -176,26 +164,26 @@ export class Jobs {
   /** Another node chose this one for the job. Resolves with true when the job runs here. */
   async hint(id: string): Promise<boolean> {
     await this.#starter.checkQueue(id)
-    return this.#own.has(id)
+    return this.own.has(id)
   }
 
   /** Jobs that are queued or running, followed by past jobs if `past` is set. */
   async list(past: boolean, limit: number): Promise<JobInfo[]> {
     await this.#findLostJobs()
-    const live = await this.#table.list('live', limit)
-    const old = past ? await this.#table.list('past', limit) : []
+    const live = await this.table.list('live', limit)
+    const old = past ? await this.table.list('past', limit) : []
     return [...live, ...old].slice(0, limit).map(({ info }) => info)
   }
 
   async info(id: string): Promise<JobInfo> {
     await this.#findLostJobs()
-    return (await this.#table.get(id)).info
+    return (await this.table.get(id)).info
   }
 
   /** Undefined: sends SIGTERM, and SIGKILL if the job has not ended after `jobs.graceMs`. */
   async kill(id: string, signal: NodeJS.Signals | undefined): Promise<JobInfo> {
     for (let tries = 0; tries < KILL_TRIES_MAX; tries++) {
-      const entry = await this.#table.get(id)
+      const entry = await this.table.get(id)
       const { info } = entry
       if (info.state === 'ended' || info.state === 'lost') return info
       if (info.state === 'running') {
@@ -213,7 +201,7 @@ export class Jobs {
       const endedMs = this.#deps.world.clock.wallMs()
       const why = 'it was killed before it began'
       const ended = { ...info, state: 'ended', endedMs, signal: signal ?? 'SIGTERM', why } as const
-      if (await this.#table.change(entry, ended)) return ended
+      if (await this.table.change(entry, ended)) return ended
     }
     throw new AriesError(
       'ARIES_E_OVERLOADED',
@@ -238,21 +226,23 @@ export class Jobs {
     this.#followers++
     try {
       // A generator can end only at its next piece, and a job may print nothing for days.
-      const isLive = (): boolean => follow !== 'false' && this.#own.has(id) && isRead()
+      const isLive = (): boolean => follow !== 'false' && this.own.has(id) && isRead()
       const onRead = (at: number): void => {
-        if (follow === 'whole') this.#own.hasRead(id, at)
+        if (follow === 'whole') this.own.hasRead(id, at)
       }
       onRead(from)
-      yield* readOutput(this.#deps.world.clock, this.#own.folder(id), { from, isLive, onRead })
+      yield* readOutput(this.#deps.world.clock, this.own.folder(id), { from, isLive, onRead })
     } finally {
-      if (follow === 'whole') this.#own.readerLeft(id)
+      if (follow === 'whole') this.own.readerLeft(id)
       this.#followers--
     }
   }
 
   /** Sends standard input to a job of this node. Input that the job does not read is dropped. */
   async input(id: string, pieces: AsyncIterable<Uint8Array>): Promise<void> {
-    if (await this.#own.feed(id, pieces)) return
+    const console = this.own.consoles.get(id)
+    if (console) return console.feed(pieces)
+    if (await this.own.feed(id, pieces)) return
     throw new AriesError(
       'ARIES_E_JOB_UNKNOWN',
       `job ${id} does not run on this node now, so it cannot receive standard input here`,
@@ -311,7 +301,7 @@ export class Jobs {
 
   /** False when the job runs on this node by its record, but is not here now. */
   async #killRunning({ id, node }: JobInfo, signal: NodeJS.Signals | undefined): Promise<boolean> {
-    if (node === this.#init.node) return this.#own.kill(id, signal)
+    if (node === this.#init.node) return this.own.kill(id, signal)
     await this.#deps.peers.call(node!, 'jobkill', { id, ...(signal && { signal }) })
     return true
   }
@@ -330,17 +320,17 @@ export class Jobs {
   /** Deletes jobs beyond the limits from the store, and their output on this node. */
   async tidy(): Promise<void> {
     const { keep, keepHours } = this.limits
-    await this.#table.forget(keep, keepHours)
-    const folder = dirname(this.#own.folder('any'))
+    await this.table.forget(keep, keepHours)
+    const folder = dirname(this.own.folder('any'))
     const found = await readdir(folder).catch(() => [])
     if (found.length === 0) return
     const [live, past] = await Promise.all([
-      this.#table.list('live', JOBS_LIMIT_MAX),
-      this.#table.list('past', JOBS_LIMIT_MAX),
+      this.table.list('live', JOBS_LIMIT_MAX),
+      this.table.list('past', JOBS_LIMIT_MAX),
     ])
     const known = new Set([...live, ...past].map(({ info }) => info.id))
     for (const id of found) {
-      if (known.has(id) || this.#own.has(id)) continue
+      if (known.has(id) || this.own.has(id)) continue
       await rm(join(folder, id), { recursive: true, force: true })
     }
   }

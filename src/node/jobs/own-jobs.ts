@@ -4,14 +4,17 @@ import { toAriesError } from '../../base/errors.ts'
 import { limitReached } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
 import { sleep, type TimerHandle, type World } from '../../base/world.ts'
+import { programOf } from '../../config/command-line.ts'
 import { environmentForCode } from '../../config/environment.ts'
 import type { Config } from '../../config/schema.ts'
 import { formatQuantity } from '../../config/text/units.ts'
 import type { JobRoom } from '../../store/store.ts'
 import { isEnding, type JobInfo, type JobUsage, type PushJob } from '../../wire/job.ts'
+import type { RunInfo } from '../../wire/runs.ts'
 import { readOutput } from '../commands/relay/job-output.ts'
 import type { JobEnd, JobStart } from '../commands/relay/relay-ipc.ts'
 import type { RelayProcess } from '../commands/relay-process.ts'
+import type { Console } from './console.ts'
 import type { JobModule } from './job-folders.ts'
 import type { JobEntry, JobTable } from './job-table.ts'
 
@@ -42,10 +45,19 @@ interface OwnJob {
   inputTimer: TimerHandle | undefined
   /** Lets the log drop output if no client reads it in time. */
   readerTimer: TimerHandle | undefined
-  /** Only for a job of a push: its time limit, and how it was ended. */
+  /** Only for a job of a push or schedule: its time limit, and how it was ended. */
   limitTimer?: TimerHandle
   wasStopped?: boolean
   wasFenced?: boolean
+  onEnd?: RunStart['onEnd']
+}
+
+export interface RunStart extends Pick<JobStart, 'argv' | 'cwd' | 'env' | 'printsAs'> {
+  readonly timeoutMs?: number | undefined
+  /** Takes the output of a console, which is not kept. */
+  readonly onShown?: (bytes: Uint8Array) => Promise<void>
+  /** No process of the run is left. */
+  readonly onEnd?: (info: JobInfo) => void
 }
 
 interface OwnJobsDeps {
@@ -82,9 +94,19 @@ export function isOrphaned(
   return info.state === 'running' && (nodeGone || info.node === node) && !own.isUnsettled(info.id)
 }
 
+/** The next job of its kind may start when the lease of its node has ended. */
+function endsWithLease({ isOfPush, kind }: JobInfo): boolean {
+  return isOfPush === true || kind === 'schedule'
+}
+
 export function lostJob(info: JobInfo, endedMs: number): JobInfo & { readonly why: string } {
   const why = `${info.node} ended or was cut off while the job ran there`
   return { ...info, state: 'lost', endedMs, why }
+}
+
+/** A line for a shell may have secrets. */
+function nameOf(kind: RunInfo['kind'], module: string): string {
+  return kind === 'schedule' ? module : (programOf(module) ?? 'sh')
 }
 
 /** The jobs that run on this node, from their start until their end is in the store. */
@@ -94,6 +116,8 @@ export class OwnJobs {
   readonly #events: OwnJobsEvents
   /** The last job of a push as this node knows it. The store may lose its record. */
   lastOfPush: JobInfo | undefined
+  /** By the id of the job, until the client has all output. */
+  readonly consoles = new Map<string, Console>()
   readonly #running = new Map<string, OwnJob>()
   /** Jobs whose end is not in the store yet. */
   readonly #recording = new Map<Promise<void>, string>()
@@ -110,6 +134,25 @@ export class OwnJobs {
 
   get ids(): readonly string[] {
     return [...this.#running.keys()]
+  }
+
+  get runs(): RunInfo[] {
+    return [...this.#running.values()].flatMap(({ info: { id, kind, module, startedMs } }) => {
+      if (kind === undefined) return []
+      const usage = this.#deps.relay.usageOf(id)
+      return {
+        id,
+        kind,
+        name: nameOf(kind, module),
+        startedMs: startedMs!,
+        ...(usage && { usage }),
+      }
+    })
+  }
+
+  /** Whether a run goes on, or is about to. */
+  get hasRuns(): boolean {
+    return this.runs.length > 0 || this.#starting.size > 0
   }
 
   get workingDirectories(): string[] {
@@ -184,15 +227,35 @@ export class OwnJobs {
       env: { ...env, ARIES_JOB: id, ARIES_NODE: this.#init.node },
       needsLease: true,
     })
-    job.limitTimer = this.#deps.world.clock.after(timeoutMs, () => {
-      job.why = `it took over ${formatQuantity(timeoutMs, 'ms')} (push.beforeTimeoutMs)`
-      this.kill(id, undefined)
-    })
+    this.#limit(job, timeoutMs, 'push.beforeTimeoutMs')
+  }
+
+  /** Like `begin`. */
+  beginRun(info: JobInfo, { timeoutMs, onEnd, onShown, ...start }: RunStart): void {
+    const env = { ...start.env, ARIES_JOB: info.id, ARIES_NODE: this.#init.node }
+    const job = this.#begin(info, { ...start, env, needsLease: endsWithLease(info) }, onShown)
+    job.onEnd = onEnd
+    if (timeoutMs !== undefined) this.#limit(job, timeoutMs, `schedules.${info.module}.timeoutMs`)
+  }
+
+  /** Like `kill` without a signal. Does nothing if the job was told to end before. */
+  end(id: string, why: string): void {
+    const job = this.#running.get(id)
+    if (!job || (job.why !== undefined && job.killed)) return
+    job.why = why
+    this.kill(id, undefined)
+  }
+
+  #limit(job: OwnJob, timeoutMs: number, setting: string): void {
+    job.limitTimer = this.#deps.world.clock.after(timeoutMs, () =>
+      this.end(job.info.id, `it took over ${formatQuantity(timeoutMs, 'ms')} (${setting})`),
+    )
   }
 
   #begin(
     info: JobInfo,
-    start: Pick<JobStart, 'argv' | 'cwd' | 'env' | 'needsLease' | 'sparesDaemons'>,
+    start: Pick<JobStart, 'argv' | 'cwd' | 'env' | 'needsLease' | 'sparesDaemons' | 'printsAs'>,
+    onShown?: RunStart['onShown'],
   ): OwnJob {
     const { id, attached } = info
     const input = info.input && info.runs === 1
@@ -213,16 +276,29 @@ export class OwnJobs {
     if (info.attached) this.readerLeft(id)
     if (input)
       job.inputTimer = this.#deps.world.clock.after(INPUT_WAIT_MS, () => void this.feed(id, []))
-    this.#deps.log.info(
-      { job: id, module: info.isOfPush ? info.module : start.argv[1] },
-      'job started',
-    )
+    const module = info.kind
+      ? nameOf(info.kind, info.module)
+      : info.isOfPush
+        ? info.module
+        : start.argv[1]
+    this.#deps.log.info({ job: id, module }, 'job started')
+    const isConsole = onShown !== undefined
     this.#events.jobStarted(info.cpu)
     this.#forgetOutput(id)
     const { outputBytesMax, graceMs } = this.#init.limits
     this.#deps.relay.startJob(
-      { ...start, id, folder: this.folder(id), hasInput: input, attached, outputBytesMax, graceMs },
+      {
+        ...start,
+        id,
+        folder: this.folder(id),
+        hasInput: input || isConsole,
+        isConsole,
+        attached,
+        outputBytesMax,
+        graceMs,
+      },
       ({ end, isKnown }) => this.#end(id, end, isKnown),
+      onShown,
     )
     return job
   }
@@ -282,10 +358,10 @@ export class OwnJobs {
     return true
   }
 
-  /** Ends the jobs that other nodes may run again once this node's lease has expired, and those of pushes. */
+  /** Ends the jobs that other nodes may run again once this node's lease has expired, and those of pushes and schedules. */
   fence(): void {
     for (const [id, { info }] of this.#running)
-      if (info.restart || info.isOfPush) this.#endByNode(id, 'fenced')
+      if (info.restart || endsWithLease(info)) this.#endByNode(id, 'fenced')
   }
 
   /** Registers the running jobs under a new incarnation, and ends those that other nodes took over. */
@@ -300,17 +376,18 @@ export class OwnJobs {
     }
   }
 
-  /** Sends the restartable jobs elsewhere, then waits for all jobs for at most `waitMs`. */
+  /** Sends the restartable jobs elsewhere, then waits for all jobs but runs for at most `waitMs`. */
   async drain(waitMs: number, stillWanted: () => boolean): Promise<readonly string[]> {
     const untilMs = this.#deps.world.clock.nowMs() + waitMs
     for (const [id, job] of this.#running) if (job.info.restart) this.#endByNode(id, 'drained')
-    while (this.#running.size > 0 && stillWanted() && this.#deps.world.clock.nowMs() < untilMs) {
+    const left = (): string[] => this.ids.filter((id) => !this.#running.get(id)!.info.kind)
+    while (left().length > 0 && stillWanted() && this.#deps.world.clock.nowMs() < untilMs) {
       await sleep(this.#deps.world.clock, POLL_MS)
     }
-    if (this.#running.size > 0 && stillWanted()) {
+    if (left().length > 0 && stillWanted()) {
       limitReached('jobs.drainMs', 'a drain stopped waiting for jobs that still run')
     }
-    return this.ids
+    return left()
   }
 
   /** Ends all jobs on this node. */
@@ -351,6 +428,7 @@ export class OwnJobs {
     this.#deps.log.info({ job: id, ...end }, 'job ended')
     const info = this.#endOf(job, end, known)
     if (this.lastOfPush?.id === id) this.lastOfPush = info
+    job.onEnd?.(info)
     const writing = this.#record(job, info).finally(() => {
       this.#recording.delete(writing)
       this.#events.jobEnded()
@@ -361,7 +439,7 @@ export class OwnJobs {
   #endOf(job: OwnJob, end: JobEnd, known: boolean): JobInfo {
     const { info, requeue, killed, why: done, wasStopped, wasFenced } = job
     const endedMs = this.#deps.world.clock.wallMs()
-    if (info.isOfPush && (!known || (wasFenced && end.signal === 'SIGKILL'))) {
+    if (endsWithLease(info) && (!known || (wasFenced && end.signal === 'SIGKILL'))) {
       const why = end.why ?? `the job was killed because ${info.node} lost its lease in the store`
       return { ...info, state: 'lost', endedMs, why }
     }
@@ -372,7 +450,7 @@ export class OwnJobs {
     const why = end.why ?? done
     const { exitCode, signal } = end
     const state = known || killed ? 'ended' : 'lost'
-    const stopped = info.isOfPush && wasStopped && { wasStopped }
+    const stopped = endsWithLease(info) && wasStopped && { wasStopped }
     return {
       ...info,
       state,

@@ -6,7 +6,7 @@ import { AriesError } from '../../base/errors.ts'
 import type { Clock } from '../../base/world.ts'
 import type { JobInfo, JobProgress, PushJob } from '../../wire/job.ts'
 import { OutputDecoder, STREAM } from '../commands/relay/job-output.ts'
-import type { JobTable } from './job-table.ts'
+import { type JobTable, newJob } from './job-table.ts'
 import { isOrphaned, lostJob, type OwnJobs } from './own-jobs.ts'
 
 const NEW_ENTRY = { version: 0, incarnation: 0 }
@@ -87,25 +87,6 @@ export class PushJobs {
   }
 
   #infoOf(id: string, text: string): JobInfo {
-    return {
-      id,
-      module: text,
-      args: [],
-      priority: 0,
-      cpu: 1,
-      memoryBytes: 0,
-      restart: false,
-      input: false,
-      attached: false,
-      isOfPush: true,
-      state: 'queued',
-      node: null,
-      runs: 0,
-      queuedMs: this.#deps.clock.wallMs(),
-      startedMs: null,
-      endedMs: null,
-      exitCode: null,
-      signal: null,
-    }
+    return { ...newJob(id, text, this.#deps.clock.wallMs()), isOfPush: true }
   }
 }

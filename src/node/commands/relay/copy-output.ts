@@ -3,7 +3,7 @@ import { StringDecoder } from 'node:string_decoder'
 import { standardOutput } from '../../../base/log-output.ts'
 import type { Outbox } from '../../../host/authors/printed.ts'
 import type { PrintedLine } from '../../../wire/printed.ts'
-import type { CopyStart } from './relay-ipc.ts'
+import type { OutputSource } from './relay-ipc.ts'
 
 /** A longer line is divided. */
 const LINE_LENGTH_MAX = 16_384
@@ -23,7 +23,7 @@ export class CopyOutput {
   readonly #last: string[] = []
   #hasHinted = false
 
-  constructor(outbox: Outbox, { config, isPushed }: CopyStart) {
+  constructor(outbox: Outbox, { config, isPushed }: OutputSource) {
     this.#outbox = outbox
     this.#command = config.name
     this.#isPushed = isPushed

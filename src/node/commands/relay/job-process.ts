@@ -1,20 +1,35 @@
 /** One run of a job, from its start until none of its processes is left and its output is written. */
+import type { Outbox } from '../../../host/authors/printed.ts'
 import { Program, type StreamName } from '../../../programs/program.ts'
+import { CopyOutput } from './copy-output.ts'
 import { STREAM } from './job-output.ts'
 import { OutputLog } from './output-log.ts'
 import type { JobEnd, JobEvents, JobStart } from './relay-ipc.ts'
+
+interface JobProcessDeps {
+  readonly events: JobEvents
+  readonly outbox: Outbox
+  /** See `ServedToRelay`. */
+  readonly shown: (bytes: Uint8Array) => Promise<unknown>
+}
 
 export class JobProcess {
   /** Undefined until the program has started. */
   program: Program | undefined
   readonly log: OutputLog
+  readonly #deps: JobProcessDeps
   readonly #job: JobStart
   /** Resolves with undefined if the program cannot be started. */
   readonly #started: Promise<Program | undefined>
   #isFenced = false
+  /** The last output of a console waits for no client, because its pipe is about to be closed. */
+  #hasEnded = false
+  #stopWaiting: (() => void) | undefined
 
-  constructor(events: JobEvents, job: JobStart) {
+  constructor(deps: JobProcessDeps, job: JobStart) {
+    const { events } = deps
     const { id } = job
+    this.#deps = deps
     this.#job = job
     this.log = new OutputLog({ folder: job.folder, bytesMax: job.outputBytesMax })
     if (job.attached) this.log.read(0)
@@ -39,7 +54,11 @@ export class JobProcess {
 
   async stop(): Promise<void> {
     const program = await this.#started
-    await program?.end({ signal: 'SIGTERM', timeoutMs: this.#job.graceMs })
+    // An interactive shell ignores SIGTERM.
+    await program?.end({
+      signal: this.#job.isConsole ? 'SIGHUP' : 'SIGTERM',
+      timeoutMs: this.#job.graceMs,
+    })
   }
 
   /** The lease of the node has ended. */
@@ -63,6 +82,8 @@ export class JobProcess {
     const { exitCode, signal, cause } = await program.exited
     await program.end()
     this.log.finish()
+    this.#hasEnded = true
+    this.#stopWaiting?.()
     await program.closeOutput()
     await this.log.close().catch(() => undefined)
     const { failure } = this.log
@@ -71,7 +92,25 @@ export class JobProcess {
   }
 
   async #record(stream: StreamName, chunks: AsyncIterable<Buffer>): Promise<void> {
-    for await (const chunk of chunks)
-      await this.log.write(stream === 'stdout' ? STREAM.out : STREAM.err, chunk)
+    const { printsAs } = this.#job
+    const kept = this.#kept(stream, chunks)
+    if (printsAs) await new CopyOutput(this.#deps.outbox, printsAs).read(stream, kept)
+    else for await (const _ of kept);
+  }
+
+  async *#kept(stream: StreamName, chunks: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
+    for await (const chunk of chunks) {
+      if (this.#job.isConsole) await this.#show(chunk)
+      else await this.log.write(stream === 'stdout' ? STREAM.out : STREAM.err, chunk)
+      yield chunk
+    }
+  }
+
+  #show(bytes: Uint8Array): Promise<unknown> {
+    return new Promise((resolve) => {
+      this.#deps.shown(bytes).then(resolve, resolve)
+      this.#stopWaiting = () => resolve(undefined)
+      if (this.#hasEnded) resolve(undefined)
+    })
   }
 }

@@ -88,7 +88,8 @@ const methods = {
   },
   killCopy: ({ id, how }: { id: string; how: string }) => copies.get(id)?.kill(how),
   startJob: ({ job }: { job: JobStart }) => {
-    jobs.set(job.id, new JobProcess(events, job))
+    const shown = (bytes: Uint8Array) => node.call('shown', { id: job.id, bytes })
+    jobs.set(job.id, new JobProcess({ events, outbox, shown }, job))
     if (!leaseEnd) fence()
   },
   stop: ({ id }: { id: string }) => void (copies.get(id) ?? jobs.get(id))?.stop(),

@@ -63,6 +63,14 @@ export interface JobStart extends ProgramStart {
   readonly needsLease: boolean
   /** See `JobSpec`. */
   readonly attached: boolean
+  /** Its output goes to `shown`, and not into `folder`. */
+  readonly isConsole?: boolean
+  /** Its output is also logged like that of a copy. */
+  readonly printsAs?: OutputSource
+}
+
+export interface OutputSource extends Pick<CopyStart, 'isPushed'> {
+  readonly config: Pick<CommandConfig, 'name'>
 }
 
 export interface JobEnd {
@@ -88,5 +96,7 @@ export interface ServedToRelay {
   }): void
   usage(params: { readonly usages: ReadonlyMap<string, ProgramUsage | undefined> }): void
   printed(params: { readonly lines: readonly PrintedLine[] }): void
+  /** The output of a console. Resolves when its client can take more. */
+  shown(params: { readonly id: string; readonly bytes: Uint8Array }): Promise<void>
   limit(counted: LimitCount): void
 }
