@@ -231,6 +231,12 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
     jobs: resolveJobs(parsed.jobs, folder, dataPath),
     admin: {
       ...parsed.admin,
+      // The machines of such a project have other users, and its operators have the key.
+      ...(parsed.ssh !== undefined &&
+        process.env[DEV] !== '1' && {
+          loopback: parsed.admin.loopback ?? false,
+          ...(!('open' in Object(document.setting('admin'))) && { open: ['/healthz', '/readyz'] }),
+        }),
       ...(parsed.admin.tls && { tls: resolveFiles(parsed.admin.tls, document.keysFolder) }),
     },
     ...(project && { project }),
