@@ -445,6 +445,7 @@ See docs/reference/deploys.md.`)
     )
     .addOption(FINISH_TIMEOUT)
     .option('--dry-run', 'only check that the members would start again')
+    .option('--command <name>', 'replace the copies of this command, and restart no member')
     .notes(`
 For a new version of Aries or Node.js, or settings that need a restart. The installed version checks the
 configuration of each member first, and if it refuses one, none is touched. Each node is drained, and

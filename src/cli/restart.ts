@@ -17,6 +17,7 @@ import { watchResponses } from './admin/running-work.ts'
 import { drainFront, sharingFronts, undrainFront } from './front-commands.ts'
 import { releasesCode } from './members/releases.ts'
 import { downText, drainNode, undoDrain } from './node-commands.ts'
+import { restartCommand } from './restart-command.ts'
 import type { FinishOptions } from './terminal/options.ts'
 import { EXIT, ignoreClosedOutput, print, printJson, remark } from './terminal/output.ts'
 import { withProgress } from './terminal/progress.ts'
@@ -97,6 +98,7 @@ export interface RestartReport {
 
 interface RestartOptions extends FinishOptions {
   readonly dryRun?: boolean
+  readonly command?: string
 }
 
 /** `aries restart [member…]`: resolves with the exit code, 1 when a member failed. */
@@ -105,6 +107,11 @@ export function restart(named: readonly string[], options: RestartOptions): Prom
     named.length > 0
       ? named.includes(member.id)
       : member.role === 'node' || sharingFronts(cluster).includes(member)
+  const { command } = options
+  if (command !== undefined) {
+    const restarting = () => restartCommand(command, named, options).then(() => EXIT.ok)
+    return withDeadline(options, { isAddressed: ({ role }) => role === 'node' }, restarting)
+  }
   return runCancellable(
     'cancelled: the current node stays in use, and no other node restarts',
     (cancelSignal) =>

@@ -27,11 +27,22 @@ export function isRenamed(one: CommandIn, other: CommandIn): boolean {
 /** Whether the running copies of one command can stay for the other. The default of `lifecycle` follows from their number. */
 export function isSameButForScale(one: CommandConfig | undefined, other: CommandConfig): boolean {
   if (!one || (one.count === undefined) !== (other.count === undefined)) return false
-  const scale = { copies: 0, count: 0, ...(isScaled(one, other) && { lifecycle: 0 }) }
+  const mayDiffer = one.count !== undefined || isScaled(one, other)
+  const scale = { copies: 0, count: 0, ...(mayDiffer && { lifecycle: 0 }) }
   return isDeepStrictEqual({ ...one, ...scale }, { ...other, ...scale })
 }
 
-export function isScaled(one: CommandConfig, other: CommandConfig): boolean {
+/** Whether some commands get another number of copies, and the commands are otherwise the same. */
+export function areOnlyScaled({ commands: old }: Config, { commands: now }: Config): boolean {
+  if (!old || old.size !== now?.size) return false
+  const commands = [...now.values()]
+  return (
+    commands.every((each) => isSameButForScale(old.get(each.name), each)) &&
+    commands.some((each) => isScaled(old.get(each.name)!, each))
+  )
+}
+
+function isScaled(one: CommandConfig, other: CommandConfig): boolean {
   return one.copies !== other.copies || one.count !== other.count
 }
 

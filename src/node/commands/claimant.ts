@@ -226,7 +226,7 @@ export class Claimant implements CopyRunner {
     }
     const tokens = new Map<string, number>()
     for (const [id, { start, events }] of this.#held) {
-      const started = withStart(table, singleOf(start), wishes, self)
+      const started = withStart(table, singleOf(start), self)
       if (typeof started === 'string') events.delayed({ id, why: started })
       else {
         table = started
@@ -283,7 +283,11 @@ export class Claimant implements CopyRunner {
   }
 }
 
-function singleOf({ config: { name, command, env }, otherName }: CopyStart): SingleStart {
+function singleOf({
+  config: { name, command, env },
+  otherName,
+  knownNames = [],
+}: CopyStart): SingleStart {
   const program = hash('sha256', JSON.stringify([command, env])).slice(0, 8)
-  return { command: name, otherName, program }
+  return { command: name, otherName, knownNames, program }
 }

@@ -126,6 +126,8 @@ export interface SingleStart {
   readonly command: string
   /** Its name before or after a rename. */
   readonly otherName: string | undefined
+  /** Those of all commands in its configuration. */
+  readonly knownNames: readonly string[]
   /** See `Claim`. */
   readonly program: string
 }
@@ -136,8 +138,7 @@ export interface SingleStart {
  */
 export function withStart(
   { token, claims }: Claims,
-  { command, otherName, program }: SingleStart,
-  wishes: readonly Wish[],
+  { command, otherName, knownNames, program }: SingleStart,
   { node, life, wallMs }: Self,
 ): Claims | string {
   const own = claims.find((each) => each.command === command && each.index === 0)
@@ -145,9 +146,7 @@ export function withStart(
   if (own.life && own.life !== life) return 'waits until the last lease of this node has run out'
   // A node that has missed a push does not know the new name.
   const isRenamed = (each: Claim): boolean =>
-    each.command === otherName ||
-    (each.program === program &&
-      !wishes.some((wish) => wish.command === each.command && wish.count > 0))
+    each.command === otherName || (each.program === program && !knownNames.includes(each.command))
   const rival = claims.find(
     (each) => each !== own && (each.command === command || (each.life && isRenamed(each))),
   )

@@ -201,7 +201,12 @@ export class CommandCode {
     seat.start({
       config,
       env: { ...commandEnvironment({ ...all, secretVariables }, config), ...token },
-      ...(this.isSingle && { needsLease: true, otherName: this.otherName, followsUncounted }),
+      ...(this.isSingle && {
+        needsLease: true,
+        otherName: this.otherName,
+        knownNames: [...all.commands!.keys()],
+        followsUncounted,
+      }),
       openFailure: this.#guard && !seat.hasBeenReady ? openWords(this.#guard) : undefined,
       probe: this.#probe,
       isNew: this.#isNew && !seat.hasBeenReady,

@@ -7,7 +7,7 @@ import { AriesError } from '../../base/errors.ts'
 import type { FinishTime } from '../../base/finish-time.ts'
 import type { Logger } from '../../base/log.ts'
 import { type Clock, sleep, type TimerHandle } from '../../base/world.ts'
-import { isSameButForScale, isScaled } from '../../config/command-changes.ts'
+import { isSameButForScale } from '../../config/command-changes.ts'
 import type { CommandConfig } from '../../config/schema/command.ts'
 import type { Config } from '../../config/schema.ts'
 import type { CopiesQuestion, CopyInfo, CopyList, ListedCopy } from '../../wire/copies.ts'
@@ -395,7 +395,11 @@ export class Copies {
     if (config.codeRelease !== codeRelease) return
     for (const [name, command] of config.commands ?? []) {
       const code = codes.get(name)
-      if (code && isScaled(code.config, command) && isSameButForScale(code.config, command))
+      if (
+        code &&
+        !isDeepStrictEqual(code.config, command) &&
+        isSameButForScale(code.config, command)
+      )
         this.#scale(code, command)
       const known = code?.config
       const isChanged = this.#init.isDev && !isDeepStrictEqual(known, command)

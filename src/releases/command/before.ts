@@ -47,6 +47,9 @@ export class Before {
   /** Throws unless the job has succeeded. */
   async run(): Promise<void> {
     const { cluster, plan, remark, signal } = this.#init
+    const ofNodes = [...this.#init.findings].filter(([{ role }]) => role === 'node')
+    if (plan.mode === 'run' && ofNodes.some(([, { onlyScales }]) => onlyScales))
+      return remark('push.before does not run, because only the number of copies changes')
     const node = this.#chooseNode()
     if (cluster.ledger.openJob) await this.#settleEarlier(cluster.ledger.openJob)
     signal.throwIfAborted()

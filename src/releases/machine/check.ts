@@ -7,7 +7,7 @@ import { toAriesError } from '../../base/errors.ts'
 import { folderProblem } from '../../base/files.ts'
 import type { Logger } from '../../base/log.ts'
 import type { ProjectVariables } from '../../base/project-variables.ts'
-import { movedCommands } from '../../config/command-changes.ts'
+import { areOnlyScaled, movedCommands } from '../../config/command-changes.ts'
 import { ConfigDocument } from '../../config/document.ts'
 import { currentEnvironment, environmentEdits } from '../../config/environment.ts'
 import { projectFolderOf } from '../../config/find.ts'
@@ -40,7 +40,7 @@ import {
 import { resultOf, startProcess } from './own-process.ts'
 
 /** They are compared by themselves, or belong to the machine. */
-const NOT_LISTED = ['routes', 'map', 'key', 'keyFile', 'certificate', 'releases']
+const NOT_LISTED = ['routes', 'commands', 'map', 'key', 'keyFile', 'certificate', 'releases']
 
 export interface Check {
   readonly id: string
@@ -140,6 +140,11 @@ async function examine(check: Check): Promise<Checked> {
     addsModules,
     removesClasses: [...(before?.classes.keys() ?? [])].some((name) => !config.classes.has(name)),
     replacedClasses: before && !check.isRollback ? replacedClasses(before, config) : undefined,
+    onlyScales:
+      !needsDeploy &&
+      before &&
+      areOnlyScaled(before, config) &&
+      changes.settings.every((name) => name === 'backends'),
     movedCommands: before && movedCommands(before, config),
     trialMs: config.deploy.trialMs,
     rollout: 'parallel' as const,

@@ -115,6 +115,8 @@ export interface Findings {
   readonly removesClasses?: boolean
   /** Set if the push both removes and adds classes, as the rename of a module does. */
   readonly replacedClasses?: { removed: string[]; added: string[] } | undefined
+  /** The code stays, and only the numbers of copies change. */
+  readonly onlyScales?: boolean | undefined
   /** The pinned commands with `stop-first`. */
   readonly movedCommands?: readonly CommandMove[] | undefined
   /** Why this node cannot run `push.before`. */

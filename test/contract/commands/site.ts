@@ -1,6 +1,8 @@
 /** Machines with networks of their own that accept releases. Call `inOwnNetwork` first. */
+import { execFileSync } from 'node:child_process'
 import { chmodSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { stringify } from 'yaml'
 import { aries, type Outcome } from '../../helpers/aries.ts'
 import { withHeuristics } from '../../helpers/cluster.ts'
@@ -105,6 +107,15 @@ export class Site {
       ...settings,
     }
     this.fleet.write({ 'config/aries.yaml': stringify(withHeuristics(heuristics, all)) })
+  }
+
+  /** For so long, nothing reaches the store. */
+  async withoutStore(ms: number): Promise<void> {
+    const address = (verb: string) =>
+      execFileSync('ip', ['address', verb, `${STORE_ADDRESS}/24`, 'dev', 'switch'])
+    address('delete')
+    await sleep(ms)
+    address('add')
   }
 
   /** Runs a command as the operator of the first machine. */

@@ -204,7 +204,7 @@ export class CountedRun implements CountedWorld {
           isOn ? node.kill(2_000 * random.next(), this) : this.#start(id),
         ),
         async () => {
-          for (const copy of [...node.relay.programs.keys()]) node.relay.crash(copy, 'crashes')
+          for (const copy of node.relay.programs.keys()) node.relay.crash(copy, 'crashes')
         },
       ])()
     }

@@ -24,8 +24,9 @@ export interface CopyStart {
   readonly wasOpen?: boolean
   /** It is a single copy, which other nodes may start when the lease of the node expires, so it must have ended by then. */
   readonly needsLease?: boolean
-  /** The name of the command before or after a rename. */
+  /** See `SingleStart`. */
   readonly otherName?: string | undefined
+  readonly knownNames?: readonly string[]
   /** It is a single copy that replaces copies without a claim, which may still run on other nodes. */
   readonly followsUncounted?: boolean
 }
