@@ -68,6 +68,8 @@ interface LoadOptions {
     readonly secretVariables: readonly string[]
     /** A valid store with an absolute path, which replaces that of the file. */
     readonly store: string | undefined
+    /** For the bindings of a Cloudflare project. `${VAR}` does not see them. */
+    readonly variables?: Config['variables'] | undefined
     readonly dataPath: DataPath
   }
 }
@@ -125,7 +127,7 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
   const userFiles = new UserFiles(document)
   const routes = await checkRoutes(document, backends, userFiles)
   for (const each of userFiles.fingerprints) options.fingerprints?.set(...each)
-  const added = await addProject(document, env, routes)
+  const added = await addProject(document, { ...env, ...machine?.variables?.values }, routes)
   const project = added?.project
   for (const each of project?.files ?? []) {
     options.fingerprints?.set(each, await fileFingerprint(each))

@@ -183,6 +183,7 @@ export async function loadRelease(
       keysFolder: dirname(machine.file),
       secretVariables: machine.secretVariables,
       store: machine.store,
+      variables,
       dataPath,
     },
   })
