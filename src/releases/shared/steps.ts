@@ -12,7 +12,7 @@ import { Agent } from '../../base/undici.ts'
 import type { CommandMove } from '../../config/command-changes.ts'
 import type { BeforePlace } from '../../config/linked-folders.ts'
 import type { StopPhase } from '../../member/release-follower.ts'
-import { adminConnector, UNKNOWN_KEY } from '../../wire/admin-connector.ts'
+import { adminConnector, isTunnelled, UNKNOWN_KEY, wayTo } from '../../wire/admin-connector.ts'
 import { HEADER } from '../../wire/headers.ts'
 import type { JobProgress } from '../../wire/job.ts'
 import type { Ledger, Terms } from './ledger.ts'
@@ -206,7 +206,7 @@ export class StepClient {
     patience: keyof typeof CONNECT_TIMEOUT_MS = 'usual',
   ) {
     this.#peer = peer
-    this.#tokens = [...adminTokens(keys)]
+    this.#tokens = isTunnelled() ? [] : adminTokens(keys)
     this.#agent = new Agent({
       connect: adminConnector(() => ({ keys }), CONNECT_TIMEOUT_MS[patience]),
       allowH2: false,
@@ -275,7 +275,7 @@ export class StepClient {
   #unreachable(error: NodeJS.ErrnoException): never {
     if (error instanceof AriesError) throw error
     const why = error.code === UNKNOWN_KEY ? 'it has another cluster key' : error.message
-    const message = `the connection to ${this.#peer.address} has failed: ${why}`
+    const message = `the connection to ${wayTo(this.#peer.address)} has failed: ${why}`
     throw new AriesError('ARIES_E_ADMIN_UNREACHABLE', message, { cause: error })
   }
 }

@@ -140,8 +140,9 @@ export class Ssh {
       if (!/password is required|authentication is required/.test((await refusal()) ?? '')) return
       const password = await askSecret(`Password for sudo on ${this.destination}: `)
       const why = await refusal(password)
-      if (why !== undefined) throw new AriesError('ARIES_E_SSH', why)
-      return password
+      if (why === undefined) return password
+      const wrong = `sudo on ${this.destination} has refused the password`
+      throw new AriesError('ARIES_E_SSH', why.includes('try again') ? wrong : why)
     }
     this.#sudoPassword ??= ask()
     return this.#sudoPassword
