@@ -72,7 +72,14 @@ export async function checkRelease(check: Check): Promise<Checked> {
     const warnings = findings.warnings.map((each) => each.replace(inRelease, ''))
     return { ...others, findings: { ...findings, warnings } }
   } catch (error) {
-    return refuse(toAriesError(error).message.replace(inRelease, ''))
+    const { message } = toAriesError(error)
+    const hints = Object.keys(check.variables?.values ?? {})
+      .filter((name) => message.includes(`variable ${name} is not set`))
+      .map(
+        (name) =>
+          `\`$\{${name}}\` reads the environment of the machine, and not \`aries env\`; your code has ${name} without it, and the line of a command can use \`$${name}\``,
+      )
+    return refuse([message.replace(inRelease, ''), ...hints].join('\n'))
   }
 }
 
