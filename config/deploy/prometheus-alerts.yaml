@@ -262,6 +262,19 @@ groups:
         annotations:
           summary: "A copy of the command {{ $labels.command }} has hung on node {{ $labels.id }}"
           description: It answered nothing for longer than `responseTimeoutMs`, and was replaced.
+      - alert: AriesScheduledRunFailed
+        expr: max by (job, schedule, outcome) (increase(aries_node_schedule_runs_total{outcome=~"failed|lost|skipped"}[1h])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "The schedule {{ $labels.schedule }} has a {{ $labels.outcome }} run"
+          description: "No run is repeated. `aries schedules` has the reason, and starts one with `--run`."
+      - alert: AriesScheduleOverdue
+        expr: time() - max by (job, schedule) (aries_node_schedule_due_timestamp_seconds) > 300
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "No node starts the schedule {{ $labels.schedule }}"
+          description: "Check the store, the `pin` of the schedule, and whether its nodes are drained."
       - alert: AriesTurnsFail
         expr: sum by (job, kind) (increase(aries_node_failed_turns_total{kind=~"message|session|alarm"}[10m])) > 10
         for: 5m

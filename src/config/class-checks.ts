@@ -4,6 +4,7 @@ import type { z } from 'zod'
 import { isWorkerName } from '../base/identity.ts'
 import { suggest } from '../base/suggest.ts'
 import type { ConfigDocument } from './document.ts'
+import { schedulesIn } from './schedules.ts'
 import { classSchema, type Near } from './schema/classes.ts'
 import { backgroundSchema } from './schema/command.ts'
 import { commandBackendSchema } from './schema/upstreams.ts'
@@ -31,6 +32,8 @@ export function checkClasses(document: ConfigDocument, known: KnownNames): void 
   }
   for (const [path, command] of document.section('commands'))
     checkPin(document, backgroundSchema.safeParse(command).data?.pin, path, known)
+  for (const [path, entry] of schedulesIn(document))
+    if ('command' in entry) checkPin(document, entry.pin, path, known)
   for (const [path, options] of document.section('classes')) {
     const [, name] = path
     const parsed = classSchema.safeParse(options).data

@@ -36,7 +36,7 @@ import { lineMistake, oddities, parseMistakes } from './text/yaml-mistakes.ts'
 
 /** The keys that lead to a command line or its variables. A shell replaces the variables of a line by itself. */
 const OF_PROGRAM =
-  /^(?:(?:routes|(?:backends|commands) \S+) (?:command|env \S+)|commands \S+|push (?:build|before|check))$/
+  /^(?:(?:routes|(?:backends|commands|schedules) \S+) (?:command|env \S+)|commands \S+|push (?:build|before|check))$/
 /** Only the node that starts a copy knows its port. */
 const PORT = /(?<!\$)\$(?:PORT\b|\{PORT(?::-[^}]*)?\})/g
 

@@ -23,7 +23,7 @@ const PARTS =
 /** The other settings that name a file for the machines. */
 const FILES = /\.(?:ca|cert|basic\.file|errorPages\.[^.]+)$/
 const COMMANDS =
-  /^(?:(?:routes|backends|commands)\.[^.]+\.command|commands\.[^.]+|push\.before)(?:\.\d+)?$/
+  /^(?:(?:routes|backends|commands|schedules)\..+\.command|commands\.[^.]+|push\.before)(?:\.\d+)?$/
 /** A word of a command that is written as a path, as in `node dist/main.js`. */
 const PATH_WORD = /[^\s'"=;&|<>]*[./][^\s'"=;&|<>]*/g
 const PROGRAM = /\.(?:[cm]?[jt]sx?|jar|war|dll|wasm|phar|py|rb|sh)$/
@@ -100,9 +100,11 @@ export async function readProjectSettings(configFile: string): Promise<ProjectSe
   const linked = linkedPathsOf(own.push?.linkedFolders ?? [])
   const hasCommands =
     document.section('commands').length > 0 ||
-    [...document.list('routes'), ...document.section('backends')].some(
-      ([, each]) => 'command' in Object(each),
-    )
+    [
+      ...document.list('routes'),
+      ...document.section('backends'),
+      ...document.section('schedules'),
+    ].some(([, each]) => 'command' in Object(each))
   // A shell or a script of package.json may start any package.
   const runsPrograms = hasCommands || own.push?.before !== undefined
   const usual = runsPrograms ? 'travel' : 'stay'
