@@ -80,7 +80,7 @@ export function buildProgram(exit: (code: number) => void = () => {}): Command {
 }
 
 const AFTER = `
-To begin: \`aries proxy\` for a load balancer, \`aries init\` for workers (docs/guides/quick-start.md).
+To begin: \`aries init\` in your project, or \`aries proxy\` for a load balancer (docs/guides/quick-start.md).
 
 Commands use the cluster of the nearest \`config/aries.yaml\` or wrangler file, or of \`./aries.yaml\`,
 at its first member that responds. Without one, they use ${ADMIN_DEFAULT}, or with the Debian
@@ -116,13 +116,13 @@ const FINISH_TIMEOUT = new Option(
 const JSON_OPTION = new Option('--json', 'print JSON, including errors')
 
 function addRunning(program: AriesCommand): void {
-  command(program, 'init', 'create a small project that runs')
+  command(program, 'init', 'write the configuration of a project, or create a small one')
     .argument('[folder]', 'folder of the project, which need not exist', '.')
     .option('--command <line>', 'create only a configuration that runs this program unchanged')
     .notes(`
-Creates a configuration for one machine, a task, a worker and its test. Existing files stay unchanged. In
-a folder with a wrangler file, creates only the configuration that runs its project in a cluster.`)
-    .example('aries init visits', "aries init --command 'npm start'")
+With a Procfile, a start script or a wrangler file, writes only the configuration that runs the project.
+Otherwise also creates a task, a worker and its test. Existing files stay unchanged.`)
+    .example('aries init', 'aries init visits', "aries init --command 'python3 app.py'")
     .runs(async () => (await import('./init.ts')).init)
   command(program, 'setup', 'make a machine ready for `aries push`, or upgrade its Aries')
     .argument('[machine...]', 'as you name it to ssh (default: `ssh` of the configuration)')

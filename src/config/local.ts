@@ -34,7 +34,8 @@ export function makeConfigLocal(doc: Document, file: string, env: Environment): 
   const taken = new Set(listeners.map((each) => addressOf(each)?.port))
   let next = Number(doc.getIn(['dev', 'port'])) || DEV_PORT_DEFAULT
   const moved = new Set<number>()
-  const inOrder = mapsIn(doc, 'listeners').toSorted((a, b) => +isHttps(b) - +isHttps(a))
+  const rankOf = (each: YAMLMap): number => Number(isHttps(each)) + Number(each.has('http'))
+  const inOrder = mapsIn(doc, 'listeners').toSorted((a, b) => rankOf(b) - rankOf(a))
   for (const listener of inOrder) {
     let port = addressOf(listener)?.port
     listener.delete('tls')

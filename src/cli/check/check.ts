@@ -222,9 +222,10 @@ async function checkFiles(
 ): Promise<string[]> {
   const problems = new Problems(config.file)
   // Fronts without nodes open it only for certificates.
-  const isUsed = !isElsewhere && (mayHaveNodes(config) || usesAcme(config))
+  const isUsed = mayHaveNodes(config) || usesAcme(config)
   const tls = isUsed ? await storeTlsProblem(config.store, await currentEnvironment()) : undefined
-  const store = (isUsed ? storeFileProblem(config) : undefined) ?? (isStored ? undefined : tls)
+  const file = isUsed && !isElsewhere ? storeFileProblem(config) : undefined
+  const store = file ?? (isStored ? undefined : tls)
   if (store !== undefined) problems.addAt(config.file, undefined, store, ['store'])
   const modules = await loadModules(config, problems)
   for (const { problem } of modules) {

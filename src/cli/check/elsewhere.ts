@@ -15,6 +15,8 @@ import { bindProblem } from '../dev/preflight.ts'
 /** Valid as a host, a key and a password. */
 const STAND_IN = 'set-on-the-machines.invalid'
 const REQUIRED_VARIABLE = /(?<!\$)\$\{(\w+)\}/g
+/** A shell replaces the variables of these lines. */
+const FOR_SHELL = /\.command$|^commands\.[^.]+$|^push\.(?:build|before|check)$/
 const FILE_SETTING = /\.(?:files?|tryFiles|ca|errorPages\.[^.]+)$/
 
 /** The configuration as it is written, if it names `ssh`, or only addresses that this computer lacks. */
@@ -39,10 +41,12 @@ export async function loadForOthers(
   /** The beginnings of the problems that only a machine can judge. */
   const places: string[] = []
   for (const [path, text] of textsIn(written.data)) {
+    if (FOR_SHELL.test(path.join('.'))) continue
     const names = Array.from(text.matchAll(REQUIRED_VARIABLE), ([, name]) => name!)
     const unset = names.filter((name) => own[name] === undefined)
     const isStore = path[0] === 'store' && text.startsWith('${')
-    for (const name of unset) env[name] = isStore ? `postgres://${STAND_IN}/aries` : STAND_IN
+    for (const name of unset)
+      env[name] = isStore ? `postgres://${STAND_IN}/aries?sslmode=disable` : STAND_IN
     const isAbsent = FILE_SETTING.test(path.join('.')) && text[0] === '/' && !existsSync(text)
     if (unset.length === 0 && !isAbsent) continue
     const { line, column } = written.locate(path)
@@ -52,16 +56,18 @@ export async function loadForOthers(
       `${formatPath(path)}: this computer lacks ${what}, which the machines need`,
     )
   }
-  const hasKey = ['ssh', 'key', 'keyFile'].some((name) => written.setting(name) !== undefined)
+  const isKeyOfMachines =
+    JSON.stringify(written.setting('key') ?? '').includes('${') ||
+    ['ssh', 'keyFile', 'certificate'].some((name) => written.setting(name) !== undefined)
   const machine = {
-    keys: { keys: hasKey ? [STAND_IN] : [], keyFile: undefined },
+    keys: { keys: [STAND_IN], keyFile: undefined, certificate: undefined },
     keysFolder: dirname(file),
     secretVariables: [],
     store: undefined,
     dataPath: (path: string) => resolve(dirname(file), path),
   }
   try {
-    return await loadConfig(file, { ...options, env, ...(hasKey && { machine }) })
+    return await loadConfig(file, { ...options, env, ...(isKeyOfMachines && { machine }) })
   } catch (error) {
     const lines = toAriesError(error)
       .message.replace(/^\d+ problems\n/, '')

@@ -124,7 +124,8 @@ export async function dev(options: DevOptions): Promise<number> {
       remark(`the project runs from its last build: ${formatFile(file)}`)
     }
     const hasServers = (await sshDestinationsOf(config.file).catch(() => ['?'])).length > 0
-    if (hasServers) remark('the files describe servers, and run here on 127.0.0.1, without TLS')
+    if (hasServers)
+      remark('the files describe servers, and run here without TLS, at the port of dev.port')
     hideData(config.file)
     for (const warning of config.project?.warnings ?? []) remark(`warning: ${warning}`)
     if (await choosePorts(config, remark))

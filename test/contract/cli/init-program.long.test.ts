@@ -52,6 +52,17 @@ t.test('a push builds only with `push.build`', async (t) => {
   t.match((await dryRun(cwd)).stdout, '"made"')
 })
 
+t.test('the ignored folder that the start script names needs no line', async (t) => {
+  const { cwd } = await init(t, {
+    ...manifest({
+      start: 'node compiled/main.js',
+      build: 'mkdir compiled; touch compiled/main.js',
+    }),
+    '.gitignore': 'compiled',
+  })
+  t.match(await dryRun(cwd), { code: 0, stdout: '"compiled/main.js"' })
+})
+
 t.test('a Procfile is translated line by line, as Windows saves it', async (t) => {
   const lines = [
     '\ufeff# The shop',

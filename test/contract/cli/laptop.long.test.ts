@@ -69,10 +69,13 @@ store: $\{STORE_OF_SERVERS}
 listeners: [{ http: '0.0.0.0:443', tls: { certificates: [{ cert: ./site.pem, key: ./site.key }] } }]
 routes:
   - { path: /*, command: node server.js, env: { TOKEN: '$\{TOKEN_OF_SERVERS}' } }
+push:
+  build: vite build --base $\{OF_THE_SHELL}
+dev: { port: 8000, before: true }
 `
   const cwd = t.testdir()
   const check = (files: Record<string, string>) => aries(['check'], { cwd: writeFiles(cwd, files) })
-  const left = /env.TOKEN: this computer lacks TOKEN_OF_SERVERS.*site\.pem/s
+  const left = /^(?!.*OF_THE_SHELL).*env.TOKEN: this computer lacks TOKEN_OF_SERVERS.*site\.pem/s
   const valid = { code: 0, stdout: 'is valid: 1 route', stderr: left }
   t.match(
     await check({ 'config/aries.yaml': config, 'config/cluster.yaml': mapOf('203.0.113.5') }),
