@@ -1,10 +1,10 @@
 /** The configuration of a machine that accepts releases, and that of a release on this machine. */
 
 import { dirname, isAbsolute, join, posix, resolve, sep } from 'node:path'
-import { isDeepStrictEqual } from 'node:util'
 import { unixPath } from '../../base/address.ts'
 import { ensureFolder } from '../../base/files.ts'
 import type { ProjectVariables } from '../../base/project-variables.ts'
+import { isSameButForScale } from '../../config/command-changes.ts'
 import { ConfigDocument } from '../../config/document.ts'
 import { currentEnvironment } from '../../config/environment.ts'
 import { validate } from '../../config/issues.ts'
@@ -266,7 +266,7 @@ export async function withRunningCode(
     return [name, { ...command, cwd: moved(command.cwd) }] as const
   })
   const hasOtherCommand = commands.some(
-    ([name, command]) => !isDeepStrictEqual(old?.commands?.get(name), command),
+    ([name, command]) => !isSameButForScale(old?.commands?.get(name), command),
   )
   const codeStart = moved(config.codeStart!)
   // Only new processes get another working directory or `NODE_ENV`.
