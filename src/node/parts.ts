@@ -449,11 +449,12 @@ export function nodeParts(
   ]
   const scheduled = new ScheduledWorkers({ ownership, log, world })
 
-  const jobs = new Jobs(
+  const jobs: Jobs = new Jobs(
     { store, relay, membership: gossip, placer, peers, log, world },
     {
       node,
       config: started,
+      variables: () => (commandRuns.acceptedConfig() ?? config()).variables,
       incarnation,
       jobStarted: (cpu) => load.jobStarted(cpu),
       acceptsJobs: () => admission.refusal() === undefined && !admission.isSick,

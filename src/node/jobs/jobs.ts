@@ -52,6 +52,7 @@ export interface JobsDeps {
 interface JobsInit {
   readonly node: string
   readonly config: Config
+  readonly variables?: () => Config['variables']
   readonly incarnation: () => number
   /** Whether this node accepts new work. */
   readonly acceptsJobs: () => boolean
@@ -79,7 +80,7 @@ export class Jobs {
     this.table = new JobTable({ store }, { node, incarnation, queueMax: limits.queueMax })
     this.own = new OwnJobs(
       { table: this.table, relay, log, world },
-      { node, limits, nodeEnv: init.config.codeStart?.nodeEnv },
+      { node, limits, nodeEnv: init.config.codeStart?.nodeEnv, variables: init.variables },
       { jobEnded: () => this.#onJobEnded(), jobStarted: init.jobStarted },
     )
     this.ofPushes = new PushJobs({ table: this.table, own: this.own, clock: world.clock }, init)

@@ -71,6 +71,8 @@ interface OwnJobsInit {
   readonly node: string
   readonly limits: Config['jobs']
   readonly nodeEnv?: string | undefined
+  /** The accepted ones of `aries env`. */
+  readonly variables?: (() => Config['variables']) | undefined
 }
 
 interface OwnJobsEvents {
@@ -487,7 +489,8 @@ export class OwnJobs {
 
   #environment(id: string): Record<string, string> {
     const env: Record<string, string> = { ARIES_JOB: id, ARIES_NODE: this.#init.node }
-    const available = environmentForCode({ nodeEnv: this.#init.nodeEnv })
+    const { nodeEnv, variables } = this.#init
+    const available = { ...environmentForCode({ nodeEnv }), ...variables?.()?.values }
     for (const name of [...ENVIRONMENT, ...this.#init.limits.environment]) {
       const value = available[name]
       if (value !== undefined) env[name] = value

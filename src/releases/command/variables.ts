@@ -2,6 +2,7 @@
 import { table } from '../../admin/text.ts'
 import { AriesError } from '../../base/errors.ts'
 import type { Values } from '../../base/project-variables.ts'
+import { wayTo } from '../../wire/admin-connector.ts'
 import { outcomeWithoutCommand, runningAttempt } from '../shared/ledger.ts'
 import { refuse } from '../shared/manifest.ts'
 import { type Edits, edited, withEdits } from '../shared/variables.ts'
@@ -80,7 +81,7 @@ export async function listVariables(
 ): Promise<Output> {
   const cluster = await Cluster.connect(admin, keys)
   try {
-    remark(`cluster ${cluster.name} at ${admin}`)
+    remark(`cluster ${cluster.name} at ${wayTo(admin)}`)
     // Without the store, the members' copies are all there is to show.
     await cluster.readLedger().catch(() => undefined)
     const nodes = cluster.members.filter(
