@@ -83,11 +83,11 @@ const AFTER = `
 To begin: \`aries init\` in your project, or \`aries proxy\` for a load balancer (docs/guides/quick-start.md).
 
 Commands use the cluster of the nearest \`config/aries.yaml\` or wrangler file, or of \`./aries.yaml\`,
-at its first member that responds. Without one, they use ${ADMIN_DEFAULT}, or with the Debian
-package /etc/aries/aries.yaml.
+at its first member that responds, through SSH if the file has \`ssh\`. Without a file, they use
+${ADMIN_DEFAULT}, or with the Debian package /etc/aries/aries.yaml.
 Commands that change a cluster print its name first.
 Exit codes: 0 success, 1 refused or failed, 2 wrong usage, 78 invalid configuration.
-Environment: ARIES_ADMIN, ARIES_CLUSTER_KEY (default: the key of the configuration), ARIES_CONFIG, ARIES_ENVIRONMENT_FILE (values for the variables of the configuration, read again when they change), ARIES_WARM_UP (off: members skip their warm-up), ARIES_LOG (a log level; debug also prints stack traces), NO_COLOR.`
+Environment: ARIES_ADMIN, ARIES_CLUSTER_KEY (default: the key of the configuration), ARIES_CONFIG, ARIES_ENVIRONMENT_FILE (values for the variables of the configuration, read again when they change), ARIES_SSH_USER (replaces the login name in \`ssh\`), ARIES_WARM_UP (off: members skip their warm-up), ARIES_LOG (a log level; debug also prints stack traces), NO_COLOR.`
 
 const FORCE_HELP =
   'take over from a running push, and go on without members that fail or do not answer; they catch up by themselves'
@@ -275,8 +275,21 @@ Add it to the file that the shell reads when it starts:
       print(completion(program, shell))
     })
   reading(program, 'status', 'show members, readiness, processes, routes and problems')
-    .example('aries status')
+    .option('--check', 'exit with 1 if there is a warning, or a member is not ready')
+    .example('aries status', 'aries status --check')
     .runs(async () => (await import('./status.ts')).status)
+  reading(program, 'page', 'open the admin page in the browser, also through SSH')
+    .option('--port <n>', 'loopback port of the page (default: a free one)', countOption(65_535))
+    .option('--no-open', 'only print the address')
+    .notes(`
+Runs until Ctrl-C. The address has a secret, without which other users and web sites get nothing.`)
+    .example('aries page')
+    .runs(async () => (await import('./page.ts')).page)
+  program
+    .command('tunnel', { hidden: true })
+    .description('pass on the requests of a command that has logged in by SSH')
+    .addOption(CONFIG)
+    .action(async (options) => (await import('./admin/tunnel-end.ts')).tunnelEnd(options))
   reading(program, 'nodes', 'show the members with their load and cost')
     .example('aries nodes --json')
     .runs(async () => (await import('./node-commands.ts')).nodes)
