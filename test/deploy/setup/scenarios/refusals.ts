@@ -13,9 +13,9 @@ export default async (t: Test, lab: Lab): Promise<void> => {
 
   await isRefused(`aries setup guest@${server.address}`, /sudo/)
   await server.run(
-    `systemd-run --unit old-site perl -MIO::Socket -e '$s = IO::Socket::INET->new(LocalPort => 80, Listen => 1); sleep'`,
+    `systemd-run --unit old-site perl -MIO::Socket -e '@kept = IO::Socket::INET->new(LocalPort => 80, Listen => 9); sleep'`,
   )
-  await until('it listens', async () => (await server.openPorts()).includes(80))
+  await until('it listens', async () => (await server.openPorts()).includes(80), 10_000)
   await isRefused(setUp, /perl \(process \d+\) has TCP port 80; .*disable --now old-site\.service/)
   await server.run('systemctl stop old-site; mkdir /etc/aries; touch /etc/aries/aries.yaml')
   await isRefused(setUp, /set up by hand/)
