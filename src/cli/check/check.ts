@@ -152,6 +152,8 @@ export async function check(options: CheckOptions): Promise<void> {
         })
   if (options.member !== undefined) {
     await memberCertificateWarnings(config)
+    const store = options.member === 'node' && sqliteFile(config.store)
+    if (store) (await import('../../store/drivers/sqlite/migrate.ts')).checkStoredSchema(store)
     const { file } = config
     if (options.json) printJson({ file })
     else print(`${formatFile(file)} is valid for a ${options.member}`)
