@@ -316,7 +316,13 @@ Without --all, shows the open workers. The first request to a worker opens it. -
         await (await import('./ps.ts')).ps(options)
       } else throw new AriesError('ARIES_E_USAGE', '--class and --prefix need --all')
     })
-  addPlain(program, 'schedules')
+  askingWhich(
+    reading(program, 'schedules', 'show the schedules with their next times and last runs'),
+  )
+    .argument('[name]', 'only this schedule, with its last ten runs')
+    .option('--run', 'start its command now')
+    .example('aries schedules', 'aries schedules nightly --run')
+    .runs(async () => (await import('./schedules.ts')).schedules)
   addPlain(program, 'state')
   reading(program, 'sql', 'read the committed database of a worker')
     .addArgument(workerArgument())
@@ -582,13 +588,16 @@ aries (the production core). Format of scenario files: docs/results/scenarios.md
 }
 
 function addJobs(program: AriesCommand): void {
-  askingWhich(reading(program, 'run', 'run a module as a job on the node where it costs least'))
+  askingWhich(
+    reading(program, 'run', 'run a command or module once, on the node where it costs least'),
+  )
     .argument(
       '<module>',
-      'a file below one of `jobs.folders`, or with ./ or / a file on this machine',
+      'after `--`, any program; otherwise a file below one of `jobs.folders`, or with ./ or / a file on this machine',
     )
-    .argument('[args...]', 'arguments of the module; options of `aries run` go before it')
+    .argument('[args...]', 'its arguments; options of `aries run` go before it')
     .passThroughOptions()
+    .option('--node <id>', 'run the command after `--` on this node')
     .option('--cpu <cores>', 'number of cores that the job will use', numberOption(0.01, 1_024), 1)
     .option(
       '--memory <size>',
@@ -608,15 +617,22 @@ function addJobs(program: AriesCommand): void {
     .notes(`
 Prints the output of the job and exits with its exit code, or with 128 + the number of the signal that
 ended it. Ctrl-C ends the job; a second Ctrl-C detaches from it. The job continues when the terminal is
-closed. Standard input is passed on when it is a pipe or a file. See docs/reference/jobs.md.`)
-    .example('aries run --priority 5 primes.ts 1000000')
+closed. Standard input is passed on when it is a pipe or a file. See docs/reference/jobs.md.
+
+A command after \`--\` runs in the current release. On a terminal it is a console, which ends with the
+terminal. See docs/reference/runs.md.`)
+    .example(
+      'aries run -- npx knex seed:run',
+      'aries run -- bash',
+      'aries run --priority 5 primes.ts 1000000',
+    )
     .runs(async () => (await import('./job-commands.ts')).run)
   addPlain(program, 'jobs')
   reading(program, 'logs', 'print what workers, tasks and commands logged, or the output of a job')
     .argument('[class/key|job]', 'a worker, as `aries ps` prints it, or the id of a job')
     .option('--class <name>', 'print what all workers of this class logged')
     .option('--task <name>', 'print what this task logged')
-    .option('--command <name>', 'print the output of the copies of this command')
+    .option('--command <name>', 'print the output of this command or scheduled command')
     .option('--follow', 'continue with new lines; for a job, until it ends')
     .option('--tail <n>', 'print only the last n lines', countOption(1_000_000))
     .notes(`
