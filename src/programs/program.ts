@@ -151,6 +151,11 @@ export class Program {
     for (const pid of [...shells, ...programs]) sendSignal(pid, signal)
   }
 
+  /** As when a terminal is closed, all its processes get SIGHUP. */
+  hangUp(): void {
+    if (this.#state !== 'gone') this.#tree.signalAll('SIGHUP')
+  }
+
   /** Resolves when no process is left. Without `stop`, they are killed at once. Only the first call decides that. */
   end(stop?: ProgramStop): Promise<void> {
     this.#ending ??= this.#end(stop)

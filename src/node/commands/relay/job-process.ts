@@ -54,7 +54,8 @@ export class JobProcess {
 
   async stop(): Promise<void> {
     const program = await this.#started
-    // An interactive shell ignores SIGTERM.
+    // An interactive shell ignores SIGTERM, and `script` does not pass SIGHUP on.
+    if (this.#job.isConsole) program?.hangUp()
     await program?.end({
       signal: this.#job.isConsole ? 'SIGHUP' : 'SIGTERM',
       timeoutMs: this.#job.graceMs,
