@@ -480,11 +480,7 @@ docs/reference/front-restart.md. One with virtual IPs is drained first, if anoth
     'fetch the store, the key and the running release into one encrypted file',
   )
     .addOption(CONFIG)
-    .option(
-      '-o, --output <file>',
-      'write this file (default: a new one in ~/aries-backups)',
-      writableFile,
-    )
+    .option('--output <file>', 'write this file (default: a new one in ~/aries-backups)')
     .addOption(JSON_OPTION)
     .notes(`
 For a machine of aries setup, which also restores the file: docs/guides/storage.md. Asks for a passphrase,
