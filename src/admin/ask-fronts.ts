@@ -4,7 +4,6 @@ import { Agent } from '../base/undici.ts'
 import { type AdminTerms, adminConnector } from '../wire/admin-connector.ts'
 import { HEADER } from '../wire/headers.ts'
 import type { ClusterMember, FrontInfo } from './api.ts'
-import type { ClusterView } from './cluster-view.ts'
 import type { ReplacedOrders, ReplacedReport } from './replaced-report.ts'
 import { adminAddressOf } from './text.ts'
 
@@ -22,27 +21,19 @@ interface OwnFront {
   readonly address: string
 }
 
-/** Fronts have no data port, so their admin ports are asked. Those that do not answer in time are left out. */
-export async function askFronts(
-  view: ClusterView,
-  terms: AdminTerms,
-  self: FrontInfo | undefined,
-): Promise<FrontInfo[]> {
-  const { members } = view.cluster()
-  const others = members.filter(({ id, role }) => role === 'front' && id !== view.self.id)
-  const reported = await askEach(others, terms)
-  return self === undefined ? reported : [self, ...reported]
-}
-
 /** Whether one of the fronts says that it takes clients. */
 export async function isAnyReady(
   fronts: readonly FrontPlace[],
   terms: AdminTerms,
 ): Promise<boolean> {
-  return (await askEach(fronts, terms)).some(({ status }) => status.ready && !status.isDrained)
+  return (await askFronts(fronts, terms)).some(({ status }) => status.ready && !status.isDrained)
 }
 
-async function askEach(fronts: readonly FrontPlace[], terms: AdminTerms): Promise<FrontInfo[]> {
+/** Fronts have no data port, so their admin ports are asked. Those that do not answer in time are left out. */
+export async function askFronts(
+  fronts: readonly FrontPlace[],
+  terms: AdminTerms,
+): Promise<FrontInfo[]> {
   const agent = agentOf(terms, CONNECT_TIMEOUT_MS)
   const [token] = adminTokens(terms.keys)
   const answers = await Promise.allSettled(

@@ -76,14 +76,6 @@ export class ClusterView {
     return this.#init.config()
   }
 
-  get routes(): Config['routes'] {
-    return this.#init.config().routes
-  }
-
-  get hasWorkerClasses(): boolean {
-    return this.#init.config().classes.size > 0
-  }
-
   /** Passes an operation on to its place. */
   async ask<N extends NodeOperation>(
     name: N,

@@ -4,7 +4,7 @@ import type { CopyInfo } from '../wire/copies.ts'
 import type { NodeStatusInfo } from '../wire/rpc.ts'
 import { age, bytes, type Column, percent } from './text.ts'
 
-interface CopyRow extends CopyInfo {
+export interface CopyRow extends CopyInfo {
   readonly node: string
   readonly note: string
 }
@@ -26,10 +26,15 @@ export function copyRows(statuses: readonly NodeStatusInfo[]): CopyRow[] {
   const all = statuses.flatMap(({ id, copies = [] }) =>
     copies.map((copy) => ({ ...copy, node: id })),
   )
-  const differ = new Set(all.map(({ generation }) => generation)).size > 1
-  const noteOf = ({ generation, delay, lastEnd }: CopyInfo): string =>
+  const releasesDiffer = new Set(all.flatMap(({ release }) => release ?? [])).size > 1
+  // Each node counts its generations from its own start.
+  const hasOtherGeneration = ({ node, generation }: Omit<CopyRow, 'note'>): boolean =>
+    all.some((each) => each.node === node && each.generation !== generation)
+  const noteOf = ({ delay, lastEnd, ...copy }: Omit<CopyRow, 'note'>): string =>
     [
-      differ && `generation ${generation}`,
+      releasesDiffer && copy.release
+        ? `release ${copy.release}`
+        : hasOtherGeneration(copy) && `generation ${copy.generation}`,
       delay && `it ${delay}`,
       lastEnd && `the last copy ${lastEnd}`,
     ]

@@ -7,13 +7,16 @@ import { formatWorkerId } from '../base/identity.ts'
 import type { KeyRing } from '../config/key-ring.ts'
 import { upstreamsNamed } from '../config/upstream-names.ts'
 import type { AdminTerms } from '../wire/admin-connector.ts'
+import { HEADER } from '../wire/headers.ts'
 import type { StreamAnswer } from '../wire/peers.ts'
 import type { ForcedFrontDrainReport, FrontDrainReport } from './address-info.ts'
 import type { FrontInfo, FrontOverview } from './api.ts'
 import type { ClusterView } from './cluster-view.ts'
 import type { Named, ParamsOf, ResultOf } from './operations.ts'
+import type { Circumstances } from './page-document.ts'
 import { refuse, textOf, wholeNumberOf } from './queries.ts'
 import type { RecordedRequests } from './recorded-requests.ts'
+import type { HistoryRow } from './release-rows.ts'
 import type { ReplacedOrders, ReplacedReport } from './replaced-report.ts'
 import { liftTimeLimit } from './request-limit.ts'
 import type { UpstreamInfo } from './upstream-info.ts'
@@ -42,7 +45,10 @@ export interface HandlerDeps {
   readonly metrics: () => Promise<string>
   /** Undefined: the machine accepts no releases. */
   readonly releases?:
-    | { answer(step: string, request: IncomingMessage): Promise<RawAnswer> }
+    | {
+        answer(step: string, request: IncomingMessage): Promise<RawAnswer>
+        history(): HistoryRow[]
+      }
     | undefined
   /** Only on a front. */
   readonly upstreams?: {
@@ -134,15 +140,22 @@ export function handlersOf(
     overview && upstreams && { status: view.self, ...overview(), upstreams: upstreams.list() }
   return {
     page: async ({ workers, worker }, request) => {
-      const { gatherPage, PAGE_HEADERS } = await import('./page.ts')
-      const { askFronts } = await import('./ask-fronts.ts')
-      const body = await gatherPage(view, {
+      const [{ gatherPage }, { renderPage }, { PAGE_HEADERS }] = await Promise.all([
+        import('./page-data.ts'),
+        import('./page.ts'),
+        import('./page-document.ts'),
+      ])
+      const data = await gatherPage(view, {
         query: workers,
         worker,
         canReadState: canReadState(request),
-        fronts: await askFronts(view, terms(), front()),
+        // `aries page` sends the key, and the `Host` that it reaches through its tunnel.
+        host: request.headers[HEADER.auth] ? undefined : request.headers.host,
+        terms: terms(),
+        front: front(),
+        history: releases?.history(),
       })
-      return new RawAnswer(body, PAGE_HEADERS)
+      return new RawAnswer(renderPage(data), PAGE_HEADERS)
     },
     health: () => ({ status: 'ok' }),
     ready: async ({ needsCode }) => {
@@ -237,6 +250,18 @@ export function handlersOf(
 
 export function jsonAnswer(value: unknown, status?: number): RawAnswer {
   return new RawAnswer(`${JSON.stringify(value)}\n`, { 'content-type': 'application/json' }, status)
+}
+
+/** A browser that asks for the page gets a page. */
+export async function errorAnswer(
+  error: AriesError,
+  { url = '', headers }: IncomingMessage,
+  circumstances: Circumstances,
+): Promise<RawAnswer> {
+  if (!/^\/(\?|$)/.test(url) || !headers.accept?.includes('text/html'))
+    return jsonAnswer(error.toBody(), error.status)
+  const { errorPage, PAGE_HEADERS } = await import('./page-document.ts')
+  return new RawAnswer(errorPage(error, circumstances), PAGE_HEADERS, error.status)
 }
 
 /** An answer that a node streams. */

@@ -53,6 +53,7 @@ import {
   storedQuery,
   textOf,
   wholeNumberOf,
+  withShortSearch,
   workersQuery,
 } from './queries.ts'
 import { type ReplacedOrders, replacedReport } from './replaced-report.ts'
@@ -110,13 +111,13 @@ export const OPERATIONS = {
   page: operation({
     http: 'GET /',
     place: 'member',
-    does: 'Shows the live state of the cluster as a web page: members with their load, workers, upstreams and routes. Read-only.',
+    does: 'Shows the live state of the product and the cluster as a web page. Read-only.',
     query:
       'Same as `/api/workers`, with a default `limit` of 100. `worker=<class>/<key>`: shows why the worker is on its node, and its state if the request may read that.',
     answers: answer<string>('HTML, not JSON.'),
     errors: ['ARIES_E_BAD_REQUEST'],
     params: ({ query }) => ({
-      workers: workersQuery(query, PAGE_WORKERS),
+      workers: workersQuery(withShortSearch(query), PAGE_WORKERS),
       worker: query.get('worker'),
     }),
   }),

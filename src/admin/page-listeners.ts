@@ -1,7 +1,7 @@
 /** The sections of the page about listeners and their certificates. */
 import { dateOf, expiresSoon } from '../base/certificate.ts'
 import type { FrontInfo } from './api.ts'
-import { type Html, html, right, table } from './html.ts'
+import { card, type Html, long, right, table } from './html.ts'
 import { age } from './text.ts'
 
 /** Fronts of one cluster have the same listeners, so their connections are added up. */
@@ -10,14 +10,14 @@ export function listenerTable({ fronts }: { fronts: readonly FrontInfo[] }): Htm
   const groups = Map.groupBy(all, ({ protocol, address }) => `${protocol} ${address}`)
   const rows = Array.from(groups.values(), (same) => {
     const { address, name, protocol, tls } = same[0]!
-    return [
-      name === undefined ? address : html`${address} <small>${name}</small>`,
+    const cells = [
+      long(name === undefined ? address : `${address} ${name}`),
       `${protocol.toUpperCase()}${tls ? ' with TLS' : ''}`,
       right(String(same.reduce((sum, { connections }) => sum + connections, 0))),
     ]
+    return { cells }
   })
-  if (rows.length === 0) return undefined
-  return html`<h2>Listeners</h2>${table(['address', 'protocol', 'connections'], rows)}`
+  return card('Listeners', table(['address', 'protocol', 'connections'], rows))
 }
 
 /** A certificate that one front has not renewed yet gets a row of its own. */
@@ -33,16 +33,17 @@ export function certificateTable({ fronts }: { fronts: readonly FrontInfo[] }): 
   const rows = Array.from(groups.values(), (same) => {
     const first = same[0]!
     const left = first.untilMs > nowMs ? `in ${age(first.untilMs - nowMs)}` : 'expired'
-    return [
-      first.subject,
+    const cells = [
+      long(first.subject),
       dateOf(first.untilMs),
-      expiresSoon(first, nowMs) ? html`<span class="out">${left}</span>` : left,
-      first.file,
+      left,
+      long(first.file),
       same.map(({ front }) => front).join(', '),
     ]
+    return { cells, isWrong: expiresSoon(first, nowMs) }
   })
   const total = Math.max(...fronts.map(({ certificates }) => certificates.total))
-  const part = total > rows.length ? html` <small>the first of ${total} to expire</small>` : ''
+  const part = total > rows.length ? `the first of ${total} to expire` : ''
   const titles = ['subject', 'valid until', 'expires', 'from', 'fronts']
-  return html`<h2>Certificates${part}</h2>${table(titles, rows)}`
+  return card('Certificates', table(titles, rows), part)
 }

@@ -47,6 +47,13 @@ export function workersQuery(query: URLSearchParams, defaultLimit = WORKERS_LIMI
   }
 }
 
+/** A key may be longer than a search, and is found by its beginning. */
+export function withShortSearch(query: URLSearchParams): URLSearchParams {
+  const contains = (query.get('contains') ?? '').trim().slice(0, CONTAINS_MAX)
+  query.set('contains', contains.isWellFormed() ? contains : contains.slice(0, -1))
+  return query
+}
+
 export function storedQuery(query: URLSearchParams): StoredQuery {
   const name = classIn(query)
   const prefix = query.get('prefix')

@@ -12,7 +12,7 @@ import { parseJsonObject, readBody } from '../wire/read-body.ts'
 import { sendStream } from '../wire/send-stream.ts'
 import { AdminCertificate } from './certificate.ts'
 import { Guard } from './guard.ts'
-import { type HandlerDeps, handlersOf, jsonAnswer, RawAnswer } from './handlers.ts'
+import { errorAnswer, type HandlerDeps, handlersOf, jsonAnswer, RawAnswer } from './handlers.ts'
 import { MonitoringPort } from './monitoring.ts'
 import { type Input, methodAndPath, type Operation } from './operation.ts'
 import { type NodeOperation, OPERATION_ROWS, OPERATIONS } from './operations.ts'
@@ -135,8 +135,9 @@ export class AdminServer {
         )
       if (response.headersSent) return
       closeUnread(request, response)
-      response.writeHead(error.status, { 'content-type': 'application/json' })
-      response.end(`${JSON.stringify(error.toBody())}\n`)
+      const canLogIn = String(response.getHeader('www-authenticate')).includes('Basic')
+      const { status, headers, body } = await errorAnswer(error, request, { canLogIn })
+      response.writeHead(status, headers).end(body)
     }
   }
 
@@ -196,7 +197,7 @@ export class AdminServer {
   /** With admin ports on loopback, the address of a remote member leads to the local one. */
   #checkAddressee({ headers }: IncomingMessage): void {
     const recipient = headers[HEADER.member]
-    if (recipient === undefined || recipient === this.#view.self.id) return
+    if (recipient === undefined || recipient === this.#view.selfId) return
     throw new AriesError(
       'ARIES_E_NODE_UNREACHABLE',
       `this is ${this.#view.self.id}: ${recipient} has its admin port on another machine; run the command on that machine`,

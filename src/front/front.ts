@@ -416,7 +416,7 @@ export class Front {
   }
 
   overload(): OverloadReport {
-    return overloadReport(this.#config.routes, this.traffic(), this.history.minuteAgo, this.#gates)
+    return overloadReport(this.#config.routes, this.traffic(), this.history, this.#gates)
   }
 
   /** The state of each upstream, with its latency. The requests in flight include those of replaced processes. */

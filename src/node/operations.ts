@@ -223,10 +223,17 @@ function* matching(
   part: string,
 ): Iterable<WorkerInfo> {
   for (const entry of deps.open.all()) {
-    if (part !== '' && !formatWorkerId(entry.id).toLowerCase().includes(part)) continue
+    if (part !== '' && !isFound(entry.id, part)) continue
     const worker = workerInfo(deps, entry)
     if (!after || isAfter(worker, after)) yield worker
   }
+}
+
+/** The page shows a key as it is written, and commands show it percent-encoded. */
+function isFound(id: WorkerId, part: string): boolean {
+  return [`${id.class}/${id.key}`, formatWorkerId(id)].some((name) =>
+    name.toLowerCase().includes(part),
+  )
 }
 
 /** Figures of a worker that its host has not reported yet: it was opened in the last second. */

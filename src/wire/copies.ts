@@ -83,6 +83,8 @@ export interface CopyInfo {
   readonly port: number
   /** Generation of its code. Each deploy increments it. */
   readonly generation: number
+  /** The pushed release that it runs. Absent: its code was not pushed, or its node runs 0.9.0. */
+  readonly release?: string | undefined
   readonly restarts: number
   /** Of all its processes: cores in use, and resident memory. Absent: not measured yet, or not on Linux. */
   readonly cpu?: number

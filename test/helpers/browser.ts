@@ -3,14 +3,18 @@ import { execFile, spawn } from 'node:child_process'
 import { existsSync } from 'node:fs'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { delimiter, join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { promisify } from 'node:util'
 import { exitOf } from './exit.ts'
 import { serve } from './servers.ts'
 import type { Teardown } from './teardown.ts'
 
-const CHROMIUM = ['/usr/bin/chromium', '/usr/bin/google-chrome'].find((file) => existsSync(file))
+export const CHROMIUM = ['chromium', 'google-chrome']
+  .flatMap((name) =>
+    (process.env['PATH'] ?? '').split(delimiter).map((folder) => join(folder, name)),
+  )
+  .find((file) => existsSync(file))
 
 /** Why tests with a browser are skipped; false when they run. */
 export const noBrowser = CHROMIUM === undefined && 'there is no Chromium'

@@ -3,9 +3,10 @@ import { nameOfRoute } from '../../config/routes.ts'
 import type { Config } from '../../config/schema.ts'
 import type { LatencyTargetInfo } from '../../wire/rpc.ts'
 import { histogramOf, ROUTE, ROUTES, type TrafficSum } from '../metrics/metrics.ts'
+import type { TrafficHistory } from '../metrics/traffic-history.ts'
 import type { FrontGates } from './front-gates.ts'
 
-/** A target is suggested when so many clients have given up, and this share of all. With most of them, the route fails. */
+/** A target is suggested when so many clients have given up, and this share of all. A route that fails has its own warning. */
 const LEFT_MIN = 20
 const LEFT_SHARE_MIN = 0.1
 
@@ -14,13 +15,14 @@ export interface OverloadReport {
   readonly notes: string[]
 }
 
-/** `minuteAgo`: the rows of the routes then. */
 export function overloadReport(
   routes: Config['routes'],
   sum: TrafficSum,
-  minuteAgo: TrafficSum['routes'],
+  history: TrafficHistory,
   gates: FrontGates,
 ): OverloadReport {
+  const { minuteAgo } = history
+  const traffic = history.routes()
   const latencyTargets: LatencyTargetInfo[] = []
   const notes: string[] = []
   const served = routes.filter(
@@ -47,7 +49,12 @@ export function overloadReport(
       )
     }
     const share = left / countOf(recent, ROUTE.duration)
-    if (targetMs === undefined && left >= LEFT_MIN && share >= LEFT_SHARE_MIN && share <= 0.5) {
+    if (
+      targetMs === undefined &&
+      left >= LEFT_MIN &&
+      share >= LEFT_SHARE_MIN &&
+      !traffic[route]?.failing
+    ) {
       notes.push(
         `route ${route}: ${left} clients left in the last minute while they waited for a response; if the route is overloaded, set latencyTargetMs to the time that its clients are willing to wait`,
       )

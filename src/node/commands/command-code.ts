@@ -169,6 +169,7 @@ export class CommandCode {
     return {
       command: this.name,
       generation: this.generation,
+      release: this.#seen.release,
       ...(crash && { lastEnd: crash.how }),
       ...info,
     }

@@ -1,5 +1,6 @@
 /** The steps of a push or a rollback, in their order. */
 import { hostname, userInfo } from 'node:os'
+import { kindText } from '../../admin/release-rows.ts'
 import { AriesError, toAriesError } from '../../base/errors.ts'
 import { type Attempt, accepted, ended, endedAt } from '../shared/ledger.ts'
 import { Before } from './before.ts'
@@ -11,7 +12,7 @@ import { settle } from './settle.ts'
 import { Staging } from './staging.ts'
 import { storeVariables, takeStoredVariables } from './stored-variables.ts'
 import { SwitchOver } from './switch-over.ts'
-import { failureText, finalText, kindText, restartLines, shortList, unknownText } from './texts.ts'
+import { failureText, finalText, restartLines, shortList, unknownText } from './texts.ts'
 
 const NAMES_LENGTH_MAX = 100
 

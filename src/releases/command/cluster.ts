@@ -1,13 +1,13 @@
 /** The members of a cluster as a command reaches them, and the ledger that they share. */
 import { randomUUID } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { kindText } from '../../admin/release-rows.ts'
 import { AriesError, toAriesError } from '../../base/errors.ts'
 import { type Attempt, begun, type Ledger, newest, runningAttempt } from '../shared/ledger.ts'
 import { refuse } from '../shared/manifest.ts'
 import { SILENCE_MS_MAX } from '../shared/steps.ts'
 import { type Edits, edited } from '../shared/variables.ts'
 import { type Found, findMembers, named, type Reached, type Unreached } from './reach.ts'
-import { kindText } from './texts.ts'
 
 export type { Reached }
 

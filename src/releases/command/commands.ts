@@ -1,7 +1,7 @@
 /** `aries push`, `aries rollback` and `aries releases`. Each resolves with its result, as data and as text. */
 import { count } from '../../admin/text.ts'
 import { toAriesError } from '../../base/errors.ts'
-import { isAhead, type Ledger, outcomeWithoutCommand, runningAttempt } from '../shared/ledger.ts'
+import { historyOf, isAhead, type Ledger, runningAttempt } from '../shared/ledger.ts'
 import { lowerPriority } from '../shared/low-priority.ts'
 import { refuse } from '../shared/manifest.ts'
 import type { BeforePlan } from './before.ts'
@@ -15,7 +15,6 @@ import { pack } from './pack.ts'
 import { readProjectSettings } from './project-settings.ts'
 import {
   commandText,
-  type HistoryRow,
   historyText,
   indented,
   keptLines,
@@ -152,25 +151,12 @@ export async function history({ admin, keys }: Access): Promise<Output> {
   try {
     // Without the store, the members' copies are all there is to show.
     await cluster.readLedger().catch(() => undefined)
-    const { history: attempts, kept } = cluster.ledger
     const running = runningAttempt(cluster.ledger)
-    const isDead = running && !(await cluster.isAlive(running))
-    const current = attempts.findLast((each) => outcomeWithoutCommand(each) === 'accepted')
+    const isLed = running !== undefined && (await cluster.isAlive(running))
     // On a full disk, old releases give way.
     const isOnDisk = (release: string): boolean =>
       cluster.members.some(({ state }) => state.releases.includes(release))
-    const rows = attempts.toReversed().map((attempt): HistoryRow => {
-      const { token: _, isUrgent: _isUrgent, isFinal: _isFinal, hasMigrated, ...shown } = attempt
-      const outcome = attempt === running && !isDead ? 'running' : outcomeWithoutCommand(attempt)
-      const isStopped = hasMigrated && outcome !== 'running' && outcome !== 'accepted'
-      return {
-        ...shown,
-        kind: attempt.variables === undefined ? attempt.kind : 'env',
-        outcome: isStopped ? 'stopped' : outcome,
-        isCurrent: attempt === current,
-        isKept: kept.some(({ release }) => release === attempt.release && isOnDisk(release)),
-      }
-    })
+    const rows = historyOf(cluster.ledger, isLed, isOnDisk)
     return { data: rows, text: historyText(rows) }
   } finally {
     await cluster.close()

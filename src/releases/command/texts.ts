@@ -1,8 +1,9 @@
 /** What the commands print. */
 import { stripVTControlCharacters } from 'node:util'
-import { bytes, type Column, count, table } from '../../admin/text.ts'
+import { type HistoryRow, historyColumns } from '../../admin/release-rows.ts'
+import { bytes, count, table } from '../../admin/text.ts'
 import type { CommandLine } from '../../config/schema/command.ts'
-import type { Attempt, Ledger } from '../shared/ledger.ts'
+import type { Ledger } from '../shared/ledger.ts'
 import { bytesOf, type FileChanges } from '../shared/manifest.ts'
 import { COMMAND_TEXT_LENGTH_MAX, type Findings } from '../shared/steps.ts'
 import type { Packed } from './pack.ts'
@@ -14,20 +15,6 @@ const SPARE = ['Aries', 'a tool']
 const EXPECTED = ['Git', 'a file manager', ...SPARE, '.ariesignore']
 
 type ByMember = ReadonlyMap<{ readonly id: string }, Findings>
-
-export interface HistoryRow
-  extends Pick<
-    Attempt,
-    'release' | 'atMs' | 'by' | 'commit' | 'why' | 'before' | 'check' | 'variables'
-  > {
-  readonly kind: Attempt['kind'] | 'env'
-  /** `stopped`: the release is not accepted, but the states that it has migrated keep its code. */
-  readonly outcome: Attempt['outcome'] | 'stopped'
-  /** The cluster serves what this attempt has brought. */
-  readonly isCurrent: boolean
-  /** A rollback can return to its release. */
-  readonly isKept: boolean
-}
 
 export function sizeText({ release, manifest: { entries } }: Packed): string {
   const files = entries.filter(([, kind]) => kind !== 'folder').length
@@ -55,10 +42,6 @@ function listLines(title: string, names: readonly string[]): string[] {
 export function shortList(names: readonly string[]): string {
   const more = names.length > NAMED_MAX ? ` and ${names.length - NAMED_MAX} more` : ''
   return names.slice(0, NAMED_MAX).join(', ') + more
-}
-
-export function kindText({ kind, variables }: Pick<Attempt, 'kind' | 'variables'>): string {
-  return variables === undefined ? kind : 'change of variables'
 }
 
 export function changeLines(byMember: ByMember, files: FileChanges | undefined): string[] {
@@ -170,33 +153,7 @@ export function unsavedText(id: string, why: string): string {
   return `warning: ${id} cannot record the outcome (${why}), so after a restart only its peers can tell it which release to serve`
 }
 
-const COLUMNS: readonly Column<HistoryRow>[] = [
-  { title: 'RELEASE', cell: ({ release }) => release },
-  {
-    title: 'WHEN (UTC)',
-    cell: ({ atMs }) => new Date(atMs).toISOString().slice(0, 19).replace('T', ' '),
-  },
-  { title: 'BY', cell: ({ by }) => by },
-  { title: 'COMMIT', cell: ({ commit }) => commit ?? '-' },
-  { title: 'COMMAND', cell: ({ kind, variables }) => (variables ? `${kind} ${variables}` : kind) },
-]
-const BEFORE: Column<HistoryRow> = {
-  title: 'BEFORE',
-  cell: ({ before }) =>
-    before?.job ? `${before.outcome}, job ${before.job}` : (before?.outcome ?? '-'),
-}
-const CHECK: Column<HistoryRow> = { title: 'CHECK', cell: ({ check }) => check ?? '-' }
-const OUTCOME: Column<HistoryRow> = { title: 'OUTCOME', cell: outcomeText }
-
-function outcomeText({ outcome, why, isCurrent, isKept }: HistoryRow): string {
-  if (isCurrent) return 'accepted, current'
-  if (outcome === 'accepted') return isKept ? outcome : 'accepted, no longer kept'
-  return why ? `${outcome}: ${why.replace(/\s+/g, ' ').slice(0, 100)}` : outcome
-}
-
 export function historyText(rows: readonly HistoryRow[]): string {
   if (rows.length === 0) return 'nothing has been pushed to this cluster'
-  const before = rows.some((row) => row.before) ? [BEFORE] : []
-  const check = rows.some((row) => row.check) ? [CHECK] : []
-  return table([...COLUMNS, ...before, ...check, OUTCOME], rows)
+  return table(historyColumns(rows), rows)
 }

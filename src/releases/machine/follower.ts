@@ -3,6 +3,7 @@
  * command is heard from. Whatever happens to that command, the member then returns to what the ledger says.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
+import { kindText } from '../../admin/release-rows.ts'
 import { toAriesError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
 import type { Config } from '../../config/schema.ts'
@@ -88,9 +89,10 @@ export class Follower {
       return `this member does not serve the accepted release: ${withoutOutput(this.#trouble.why)}`
     if (this.copy.unsaved)
       return `this member cannot record which release it serves, and asks its peers after a restart: ${this.copy.unsaved}`
+    const attempt = this.ledger.history.findLast(({ token }) => token === this.#stage?.token)
     return (
       this.#stage &&
-      `a push tries the release ${this.#stage.release} on this member (\`aries push\` is running); the release is not accepted yet`
+      `a ${attempt ? kindText(attempt) : 'push'} tries the release ${this.#stage.release} on this member, and is not accepted yet`
     )
   }
 

@@ -9,6 +9,7 @@ import type { Config } from '../../config/schema.ts'
 import { adminBindOf, type OwnAddress, withOwnAddress } from '../../config/text/places.ts'
 import { formatFile } from '../../config/text/problems.ts'
 import type { ReleaseFollower } from '../../member/release-follower.ts'
+import { historyOf } from '../shared/ledger.ts'
 import { answerStep } from './answers.ts'
 import { ReleaseFolder } from './folder.ts'
 import { Follower } from './follower.ts'
@@ -54,6 +55,8 @@ export async function startFollower(start: MemberStart): Promise<StartedFollower
       return follower.note
     },
     answer: (step, request) => answerStep(follower, step, request),
+    history: () =>
+      historyOf(follower.ledger, follower.ledAttempt !== undefined, (name) => folder.has(name)),
     migrations: follower.migrations,
     beforeKeyRemoval: () => follower.sources.variables.reseal(),
     attach: (serving) => follower.attach(serving),
@@ -82,6 +85,7 @@ async function waitForRelease(
       host: adminBindOf(withOwnAddress(entry, own)),
       port: entry.admin,
       keys: () => follower.sources.keys,
+      lacksVariables: () => Boolean(follower.sources.variables.problem),
       answer: (step, request) => answerStep(follower, step, request),
     }))
   const { variables } = follower.sources

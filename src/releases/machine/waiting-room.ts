@@ -1,7 +1,7 @@
 /** The admin port of a member that has no release yet, and so no configuration to run. */
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { Guard } from '../../admin/guard.ts'
-import { jsonAnswer, type RawAnswer } from '../../admin/handlers.ts'
+import { errorAnswer, jsonAnswer, type RawAnswer } from '../../admin/handlers.ts'
 import { OPERATIONS } from '../../admin/operations.ts'
 import { createLimitedServer } from '../../admin/request-limit.ts'
 import { AriesError, toAriesError } from '../../base/errors.ts'
@@ -19,6 +19,8 @@ interface WaitingRoomInit {
   readonly host: string
   readonly port: number
   readonly keys: () => readonly string[]
+  /** It has a release, and waits for the variables of `aries env` instead. */
+  readonly lacksVariables: () => boolean
   readonly answer: (step: string, request: IncomingMessage) => Promise<RawAnswer>
 }
 
@@ -33,7 +35,9 @@ export async function openWaitingRoom(init: WaitingRoomInit): Promise<() => Prom
     if (step === undefined || request.method !== 'POST')
       throw new AriesError(
         'ARIES_E_NO_TARGET',
-        `${id} waits for its first release; run \`aries push\``,
+        init.lacksVariables()
+          ? `${id} cannot read the variables of the project; its log says what to do`
+          : `${id} waits for its first release; run \`aries push\``,
       )
     guard.admit(OPERATIONS.releaseStep, request, response)
     if ((request.headers[HEADER.member] ?? id) !== id)
@@ -49,7 +53,7 @@ export async function openWaitingRoom(init: WaitingRoomInit): Promise<() => Prom
       answer = await answerOf(request, response)
     } catch (thrown) {
       const error = toAriesError(thrown)
-      answer = jsonAnswer(error.toBody(), error.status)
+      answer = await errorAnswer(error, request, { waiting: id })
     }
     response.writeHead(answer.status, { ...answer.headers, connection: 'close' })
     if (typeof answer.body === 'string') response.end(answer.body)

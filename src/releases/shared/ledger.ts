@@ -5,6 +5,7 @@
  */
 import { isDeepStrictEqual } from 'node:util'
 import { z } from 'zod'
+import type { HistoryRow } from '../../admin/release-rows.ts'
 import { type ClassAtVersion, withMigrations } from '../../store/class-version.ts'
 import { RELEASE_NAME } from './manifest.ts'
 
@@ -123,6 +124,28 @@ export function runningAttempt({ history }: Ledger): Attempt | undefined {
 export function outcomeWithoutCommand({ outcome, isFinal }: Attempt): Attempt['outcome'] {
   if (outcome !== 'running') return outcome
   return isFinal ? 'accepted' : 'interrupted'
+}
+
+/** The attempts, the newest first. `isLed`: the command of the running one is alive. */
+export function historyOf(
+  { history, kept }: Ledger,
+  isLed: boolean,
+  isOnDisk: (release: string) => boolean,
+): HistoryRow[] {
+  const current = history.findLast((each) => outcomeWithoutCommand(each) === 'accepted')
+  const usable = kept.map(({ release }) => release).filter(isOnDisk)
+  return history.toReversed().map((attempt, i): HistoryRow => {
+    const { token: _, isUrgent: _isUrgent, isFinal: _isFinal, hasMigrated, ...shown } = attempt
+    const outcome = i === 0 && isLed ? attempt.outcome : outcomeWithoutCommand(attempt)
+    const isStopped = hasMigrated && outcome !== 'running' && outcome !== 'accepted'
+    return {
+      ...shown,
+      kind: attempt.variables === undefined ? attempt.kind : 'env',
+      outcome: isStopped ? 'stopped' : outcome,
+      isCurrent: attempt === current,
+      isKept: usable.includes(attempt.release),
+    }
+  })
 }
 
 /** An attempt that was still running can no longer be accepted. `sealed`: the variables that the attempt tries. */

@@ -28,7 +28,8 @@ t.test('the page of each member has the traffic of all fronts', async (t) => {
     let page = ''
     await until(`${origin} has heard from both`, async () => {
       page = await read(origin)
-      return page.match(/>ready</g)?.length === 2
+      page = page.slice(page.indexOf('<header>'))
+      return page.match(/>alive, ready</g)?.length === 3
     })
     t.notMatch(page, /does not answer/)
   }
@@ -36,6 +37,6 @@ t.test('the page of each member has the traffic of all fronts', async (t) => {
 
   await cluster.kill('f2')
   await until('it is said to be away', async () =>
-    /does not answer/.test(await read(`http://${cluster.adminAddress}`)),
+    /f2 does not answer/.test(await read(`http://${cluster.adminAddress}`)),
   )
 })

@@ -35,10 +35,10 @@ t.test('shows listeners, the version and certificates, and nothing of workers', 
   await until('all shards have counted', async () => (await counts()) === '3,1,0')
 
   const page = await (await fetch(`http://${front.admin}/`)).text()
-  const text = page.slice(page.indexOf('<header>'), page.indexOf('<script>'))
+  const text = page.slice(page.indexOf('<header>'))
   const cells = text.replace(/(<[^>]*>|\s)+/g, ' ')
   t.match(cells, `127.0.0.1:${https!.port} public HTTP with TLS 3 127.0.0.1:${tcp!.port} TCP 1`)
-  t.match(cells, `ready ${(await info()).status.version}`)
+  t.match(cells, new RegExp(`alive, ready .* Aries ${(await info()).status.version}`))
   const { validToDate } = new X509Certificate(pair('shop').cert)
   t.match(cells, new RegExp(`shop.* ${validToDate.toISOString().slice(0, 10)} .* in \\d+d`))
   t.notMatch(text, /worker/i)
