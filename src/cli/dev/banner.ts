@@ -77,7 +77,7 @@ function membersTable({ config, pids, upstreams }: BannerInit): string {
       command.name,
       'command',
       '-',
-      `one copy on ${devNodeOf(command, map)}`,
+      command.count === 0 ? 'no copy' : `one copy on ${devNodeOf(command, map)}`,
     ]),
     ...(upstreams.length === 0
       ? []

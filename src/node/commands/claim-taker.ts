@@ -59,7 +59,7 @@ export class Taker {
       const moving = index === undefined ? this.#movable(own, maySpread) : undefined
       if (index === undefined && !moving) continue
       const staying = own.filter((claim) => claim !== moving)
-      const crowdOf = (node: string): number => this.#crowdOf(node, staying)
+      const crowdOf = this.#crowds(staying)
       const limit = moving && !moving.isLeaving ? crowdOf(moving.node) : Number.POSITIVE_INFINITY
       const candidates = this.#candidates(claims, self).filter(
         ({ id }) => allows(wish, id) && id !== moving?.node && crowdOf(id) < limit,
@@ -80,18 +80,19 @@ export class Taker {
   #movable(claims: readonly Claim[], maySpread: boolean): Claim | undefined {
     const leaving = claims.find(({ isLeaving, next }) => isLeaving && !next)
     if (leaving || !maySpread || claims.some(({ next }) => next)) return leaving
-    const crowds = claims.map(({ node }) => this.#crowdOf(node, claims))
+    const crowdOf = this.#crowds(claims)
+    const crowds = claims.map(({ node }) => crowdOf(node))
     return claims[crowds.lastIndexOf(Math.max(...crowds))]
   }
 
   /** Orders nodes by the copies on their machine, and then by their own. */
-  #crowdOf(node: string, claims: readonly Claim[]): number {
+  #crowds(claims: readonly Claim[]): (node: string) => number {
     const { machineOf } = this.#deps
-    const machine = machineOf(node)
-    const near = claims
-      .map((claim) => claim.next ?? claim.node)
-      .filter((id) => machineOf(id) === machine)
-    return near.length + near.filter((id) => id === node).length / (claims.length + 1)
+    const nodes = claims.map(({ node, next }) => next ?? node)
+    const [byMachine, byNode] = [Map.groupBy(nodes, machineOf), Map.groupBy(nodes, String)]
+    return (node) =>
+      (byMachine.get(machineOf(node))?.length ?? 0) +
+      (byNode.get(node)?.length ?? 0) / (nodes.length + 1)
   }
 
   #candidates(claims: readonly Claim[], { wallMs }: Self): Candidate[] {

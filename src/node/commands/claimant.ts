@@ -37,6 +37,8 @@ const KILL_MS = 250
 const RENEW_MS = 500
 /** How long a push or a drain waits for a node to take a copy. After this time, a missing copy gets a note. */
 const TAKE_MS = 10_000
+/** From this time on, the node says that a single copy waits. */
+const DELAYED_MS = 2_000
 /** How long a node that stops waits for the store. */
 const STOP_MS = 1_000
 
@@ -159,7 +161,10 @@ export class Claimant implements CopyRunner {
       return
     }
     this.#held.set(start.id, { start, events })
-    events.delayed({ id: start.id, why: 'waits for the store' })
+    const { id } = start
+    this.#deps.world.clock.after(DELAYED_MS, () => {
+      if (this.#held.has(id)) events.delayed({ id, why: 'waits for the store' })
+    })
     this.#changedMs = this.#nowMs
     this.#deps.world.clock.after(0, () => this.wake())
   }

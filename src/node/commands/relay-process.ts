@@ -74,7 +74,7 @@ export class RelayProcess {
 
   extendLease(leftMs: number): void {
     this.#leaseUntilMs = machineMs() + leftMs
-    this.#child?.tell('lease', { leftMs })
+    this.#child?.tell('lease', { untilMs: this.#leaseUntilMs })
   }
 
   /** Undefined before the first measurement. */
@@ -181,14 +181,12 @@ export class RelayProcess {
       () => this.#watch(child),
       () => undefined,
     )
-    child.tell('lease', { leftMs: this.leaseMs })
+    child.tell('lease', { untilMs: this.#leaseUntilMs })
     return child
   }
 
   /** Counts rounds and not time, so that a pause of the whole machine is no silence. */
   async #watch(child: Child<RelayMethods>): Promise<void> {
-    // The start has used up a part of the lease.
-    child.tell('lease', { leftMs: this.leaseMs })
     while (child.pid !== 0) {
       const isStopped = processEntry(child.pid)?.isStopped
       if (++this.#silentSeconds > SILENT_SECONDS_MAX[isStopped ? 'stopped' : 'other']) {

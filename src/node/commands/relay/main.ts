@@ -6,6 +6,7 @@ import { PARENT } from '../../../base/child-process.ts'
 import { type MemberCredentials, Tokens } from '../../../base/keys.ts'
 import { reportLimitsTo } from '../../../base/limits.ts'
 import type { ListenPlace } from '../../../base/listen.ts'
+import { machineMs } from '../../../base/machine-clock.ts'
 import { Port } from '../../../base/port.ts'
 import { Outbox } from '../../../host/authors/printed.ts'
 import { runningProcesses } from '../../../programs/processes.ts'
@@ -97,10 +98,10 @@ const methods = {
   read: ({ id, at }: { id: string; at: number }) => jobs.get(id)?.log.read(at),
   input: ({ id, bytes }: { id: string; bytes: Uint8Array | undefined }) =>
     jobs.get(id)?.input(bytes) ?? false,
-  /** How long the lease of the node lasts from now. */
-  lease: ({ leftMs }: { leftMs: number }) => {
+  /** The end of the node's lease by the clock of the machine, so that a late message does not extend it. */
+  lease: ({ untilMs }: { untilMs: number }) => {
     clearTimeout(leaseEnd)
-    leaseEnd = setTimeout(fence, leftMs)
+    leaseEnd = setTimeout(fence, Math.max(0, untilMs - machineMs()))
   },
   tokens: (params: { tokens: MemberCredentials }) => void tokens.set(params.tokens),
   shutdown: () => process.exit(0),
