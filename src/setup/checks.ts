@@ -12,7 +12,7 @@ export const ARCHITECTURES: Readonly<Record<string, Architecture>> = {
   arm64: 'arm64',
 }
 /** Those on which `npm run test:setup` has passed. docs/reference/setup.md lists them, too. */
-const TESTED = ['debian 12 amd64']
+const TESTED = ['debian 12 amd64', 'debian 13 amd64']
 
 /** Beyond it, apt may refuse its lists, and a new certificate seems not to be valid yet. */
 const CLOCK_REFUSED_MS = 300_000
