@@ -108,7 +108,8 @@ function troubleOf(
     return present.errors > present.requests / 2 ? present : []
   })
   if (failures.some(({ gaveUp, errors }) => gaveUp > errors)) return 'clients give up waiting'
-  if (failures.length > 0) return 'requests fail'
+  if (failures.some(({ errors }) => errors > 0)) return 'requests fail'
+  if (failures.length > 0) return 'requests get no answer'
   const nodes = cluster.members.filter((member) => member.role === 'node' && isSeen(member))
   const isOnNodes = kind === 'task' || kind === 'worker' || kind === 'command'
   if (isOnNodes && nodes.length === 0) return 'no node is alive'

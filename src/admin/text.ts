@@ -171,10 +171,10 @@ function routeWarnings(
         sum('gaveUp') > 0 && `${sum('gaveUp')} clients gave up waiting`,
       ]
       const cause =
-        sum('gaveUp') > sum('errors')
+        sum('gaveUp') >= sum('errors')
           ? 'its servers hang, or are overloaded'
           : '`aries explain --requests` shows the errors'
-      return `${fronts.map(({ id }) => id).join(', ')}: route ${route ? routeText(route) : row} fails: of ${sum('requests')} requests in the last ${time}, ${ends.filter(Boolean).join(' and ')}; ${cause}`
+      return `${fronts.map(({ id }) => id).join(', ')}: route ${route ? routeText(route) : row} fails: of ${sum('requests')} requests in the last ${time}, ${ends.filter(Boolean).join(' and ') || 'none has been answered'}; ${cause}`
     },
   )
   const more = lines.length - FAILING_ROUTES_MAX

@@ -473,7 +473,7 @@ export interface RouteTraffic {
   readonly errorsPerSecond: number
   readonly gaveUpPerSecond: number
   readonly inFlight: number
-  /** Most of its latest requests have failed, or their clients have given up waiting. */
+  /** Most of its latest requests have failed, or their clients have given up waiting. With neither: none has been answered. */
   readonly failing?: {
     readonly requests: number
     readonly errors: number

@@ -94,6 +94,20 @@ t.test('a route fails if most clients give up, but not if they navigate away', a
   t.same(failing(), [])
 })
 
+t.test('a quick route fails when requests pile up, before any client gives up', async (t) => {
+  const { meters, history, pass, serve } = newHistory()
+  serve('/quick', 200, 3, 100)
+  serve('/poll', 200, 25_000, 100)
+  serve('/socket', 101, 3, 100)
+  pass(3)
+  for (const row of ['/quick', '/poll', '/socket', '/new'])
+    for (let i = 0; i < 20; i++) meters.route(row).began()
+  pass(1)
+  const failing = Object.entries(history.routes()).filter(([, its]) => its.failing)
+  t.match(failing, [['/quick', { failing: { requests: 20, errors: 0, gaveUp: 0 } }]])
+  t.equal(failing.length, 1)
+})
+
 t.test('the trial of a configuration gets the latest requests of a name', async (t) => {
   const { history, pass, serve: count } = newHistory()
   const serve = (row: string, status: number, ms: number, times: number): void => {

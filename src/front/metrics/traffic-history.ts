@@ -100,7 +100,10 @@ export class TrafficHistory {
     const present = this.#present
     const entries = [...present.sum.routes].flatMap(([name, row]) => {
       const [requestsPerSecond, errorsPerSecond, gaveUpPerSecond] = present.routes.get(name) ?? IDLE
-      const [inFlight, failing] = [row[ROUTE.inFlight]!, this.#failing(name, row)]
+      const [inFlight, failing] = [
+        row[ROUTE.inFlight]!,
+        this.#stalled(name, row) ?? this.#failing(name, row),
+      ]
       if (requestsPerSecond + inFlight === 0 && !failing) return []
       const rates = { requestsPerSecond, errorsPerSecond, gaveUpPerSecond, inFlight }
       return [[name, { ...rates, ...(failing && { failing }) }] as const]
@@ -162,6 +165,18 @@ export class TrafficHistory {
 
   #readingBefore(count: number): Reading {
     return this.#readings.at(-count) ?? this.#readings[0]!
+  }
+
+  /** Patient clients, such as browsers, give up late. Until then their requests pile up at a route that is usually quick. */
+  #stalled(name: string, row: Float64Array): RouteTraffic['failing'] {
+    const start = this.#readingBefore(PRESENT_READINGS)
+    const before = start.sum.routes.get(name)
+    const waiting = row[ROUTE.inFlight]! - (before?.[ROUTE.inFlight] ?? 0)
+    if (before === undefined || waiting < JUDGED_MIN || this.#present.routes.has(name)) return
+    const medianMs = quantile(histogramOf(before, ROUTE.duration).counts, 0.5)
+    if (medianMs === 0 || medianMs > SLOW_MS) return
+    const withinMs = Math.round(this.#present.countedMs - start.countedMs)
+    return { requests: waiting, errors: 0, gaveUp: 0, withinMs }
   }
 
   #failing(name: string, row: Float64Array): RouteTraffic['failing'] {
