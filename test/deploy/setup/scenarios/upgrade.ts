@@ -34,7 +34,7 @@ export default async (t: Test, lab: Lab): Promise<void> => {
   t.match(await laptop.try('aries setup'), { code: 1, stderr: '--downgrade' })
   const changeSchema = (by: number) =>
     server.run(`runuser -u aries -- /usr/lib/aries/libexec/node -e "
-      new sqlite.DatabaseSync('/var/lib/aries/.aries/aries.db', { timeout: 5000 })
+      new (require('node:sqlite').DatabaseSync)('/var/lib/aries/.aries/aries.db', { timeout: 5000 })
         .exec('UPDATE aries_meta SET value = value + ${by} WHERE name = \\'schema\\'')"`)
   await changeSchema(1)
   t.match(await laptop.try('aries setup --downgrade'), {
