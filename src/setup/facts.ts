@@ -85,7 +85,7 @@ grep -q '^releases:' /etc/aries/aries.yaml && echo pushes
 echo "map $(base64 -w 0 /etc/aries/cluster.yaml)"
 for file in ${MARK}/aries-*.json; do
   unit=$(basename "$file" .json)
-  [ -e "$file" ] && echo "unit $unit $(systemctl is-active "$unit") $(systemctl is-enabled "$unit" || :) $(cat "$file")"
+  [ -e "$file" ] && echo "unit $unit $(cat "$file") $(systemctl is-active "$unit") $(systemctl is-enabled "$unit")"
 done
 echo "now $(date +%s)"`
 
@@ -115,11 +115,11 @@ export function parseFacts(output: string, askedMs: number, answeredMs: number):
     acceptsPushes: has('pushes'),
     restored: one('restored'),
     map: Buffer.from(one('map') ?? '', 'base64').toString(),
-    units: all('unit').map(([name, active, enabled, ...build]) => ({
+    units: all('unit').map(([name, build = '', active, enabled]) => ({
       name: name!,
       isActive: active === 'active' || active === 'reloading',
       isEnabled: enabled === 'enabled',
-      build: parseJson(build.join(' ')) as Build | undefined,
+      build: parseJson(build) as Build | undefined,
     })),
   }
 }
