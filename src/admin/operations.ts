@@ -58,8 +58,7 @@ import {
 } from './queries.ts'
 import { type ReplacedOrders, replacedReport } from './replaced-report.ts'
 import type { RequestDetail } from './request-detail.ts'
-import { SCHEDULE_COLUMNS } from './schedule-text.ts'
-import { jobsText, table } from './text.ts'
+import { jobsText } from './text.ts'
 import type { UpstreamInfo } from './upstream-info.ts'
 
 const PAGE_WORKERS = 100
@@ -231,11 +230,6 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
       'In the order of their names. After a change of the configuration, `nextMs` is briefly null, until the worker has set the alarm.',
     ),
     errors: ['ARIES_E_STORE', 'ARIES_E_NODE_UNREACHABLE'],
-    command: {
-      summary: 'show the schedules of the configuration with their next times',
-      example: 'aries schedules',
-      text: (all) => table(SCHEDULE_COLUMNS, all),
-    },
   }),
   logs: operation({
     http: 'GET /api/logs',
