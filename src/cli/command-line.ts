@@ -3,7 +3,7 @@ import { type Command, CommanderError } from 'commander'
 import { AriesError, toAriesError } from '../base/errors.ts'
 import { cleanOwnVariables } from '../config/environment.ts'
 import { findConfig } from '../config/find.ts'
-import { useServiceConfig } from '../config/service.ts'
+import { serviceUserOf, useServiceConfig } from '../config/service.ts'
 import { useCloudflarePlatform } from './members/platform.ts'
 import { buildProgram } from './program.ts'
 import { type ConfigOptions, mapFileOf } from './terminal/options.ts'
@@ -89,7 +89,9 @@ async function adminOfProject(options: ConfigOptions): Promise<string | undefine
     throw new AriesError(code, `cannot tell which cluster to use: ${message}\n  ${ANOTHER_WAY}`)
   }
   const destinations = await sshDestinationsOf(configFile).catch(unknown)
-  if (destinations.length > 0) return (await import('./admin/tunnel.ts')).useSsh(destinations)
+  // A machine may have the whole configuration of the project, and needs no SSH to reach itself.
+  if (destinations.length > 0 && serviceUserOf(configFile) === undefined)
+    return (await import('./admin/tunnel.ts')).useSsh(destinations)
   return firstAnswering(await adminsOf({ configFile, ...mapFileOf(options) }).catch(unknown))
 }
 

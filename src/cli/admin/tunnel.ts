@@ -105,14 +105,13 @@ async function connectToAny(destinations: readonly string[]): Promise<Connection
     const attempt = turn.then(() => connectTo(destination, !isOne, signal))
     const failure = attempt.then(() => new Promise(() => {})).catch(() => {})
     turn = turn.then(() => Promise.race([failure, sleep(NEXT_MACHINE_MS, 0, { ref: false })]))
-    return attempt.then((connection) => {
-      for (const abort of aborts.toSpliced(i, 1)) abort.abort()
-      return connection
-    })
+    return attempt.then((connection) => ({ connection, i }))
   })
   const errors: Error[] = []
   try {
-    return await Promise.any(attempts)
+    const { connection, i } = await Promise.any(attempts)
+    for (const abort of aborts.toSpliced(i, 1)) abort.abort()
+    return connection
   } catch (thrown) {
     errors.push(...(thrown as AggregateError).errors)
   }
@@ -155,7 +154,9 @@ async function connectTo(
     return { ssh, remote, session, admin, streams: 0 }
   } catch (error) {
     const isAnswer = error instanceof AriesError || (error as Error).name === 'AbortError'
-    const ending = isAnswer ? undefined : await Promise.race([ended, sleep(NEXT_MACHINE_MS)])
+    const ending = isAnswer
+      ? undefined
+      : await Promise.race([ended, sleep(NEXT_MACHINE_MS, undefined, { ref: false })])
     remote.kill()
     const why = NO_SUCH_COMMAND.includes(ending?.code ?? 0)
       ? 'Aries is not installed there, or is older than this command; run `aries setup`'

@@ -24,7 +24,7 @@ epoch: 1
 fronts: [{ id: f1, host: 127.0.0.1, gossip: ${ports[3]}, admin: ${front} }]
 nodes: [{ id: n1, host: 127.0.0.1, gossip: ${ports[4]}, data: ${ports[5]}, admin: ${node} }]
 `
-  const configure = (ssh: string, more = ''): void =>
+  const configure = (ssh: string, more = `listeners: [{ http: "127.0.0.1:${web}" }]`): void =>
     fleet.write({
       'config/aries.yaml': `ssh: ${ssh}
 gossip: { preset: lan }
@@ -32,7 +32,6 @@ store: sqlite:${fleet.pathOn('a', 'aries.db')}
 front: { shards: 1, shedLagMs: 1m, ownerTimeoutMs: 1m, connectTimeoutMs: 1m }
 host: { spare: false, leaseMs: 10s, requestTimeoutMs: 2m }
 pool: { threads: 1 }
-listeners: [{ http: "127.0.0.1:${web}" }]
 jobs: { folders: [../jobs], output: ${fleet.pathOn('a', 'jobs')} }
 routes: [{ path: /hello, task: ../hello.js }]
 ${more}`,
@@ -84,6 +83,11 @@ ${more}`,
     t.match([code, stdout === input], [0, true], stderr)
     const env = { ARIES_CLUSTER_KEY: 'the key of another cluster' }
     t.match(await begin(['releases'], env).ended, { code: 0, stdout: /accepted|current/ })
+    t.match(await begin(['env', 'set', 'COLOR', '--trial', '0'], {}, 'blue').ended, { code: 0 })
+    t.match(await begin(['run', '--', 'sh', '-c', 'cat; echo $COLOR'], {}, 'in ').ended, {
+      code: 0,
+      stdout: 'in blue',
+    })
     t.equal(host.logins, 1)
   })
 
@@ -124,9 +128,24 @@ ${more}`,
     await until('the page is back', async () => (await fetch(url)).ok, PATIENCE_MS)
   })
 
+  await t.test('`--admin` needs no SSH, and `aries tunnel` ends with its input', async (t) => {
+    configure('dead')
+    const page = begin(['page', '--json', '--admin', `127.0.0.1:${front}`], {
+      ARIES_CLUSTER_KEY: KEY,
+    })
+    t.teardown(() => page.kill('SIGKILL'))
+    await until('the address is printed', () => page.stdout().endsWith('}\n'), PATIENCE_MS)
+    t.equal((await fetch(JSON.parse(page.stdout()).url)).status, 200)
+    t.match(await aries('tunnel', '--config', join(etc, 'aries.yaml')), { code: 0 })
+  })
+
   await t.test('the monitoring port has two paths for the named addresses', async (t) => {
     const offset = monitor - front
-    configure('a', `admin: { monitoring: { from: [127.0.0.2], portOffset: ${offset} } }`)
+    configure(
+      'a',
+      `listeners: [{ http: "127.0.0.1:${web}" }]
+admin: { monitoring: { from: [127.0.0.2], portOffset: ${offset} } }`,
+    )
     fleet.write({ 'hello.js': hello('two') })
     t.match(await aries('push', '--trial', '0'), { code: 0 })
     const statusOf = (path: string, localAddress = '127.0.0.2') =>
