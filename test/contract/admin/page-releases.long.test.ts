@@ -22,8 +22,11 @@ const open = await startBrowser(t)
 const tab = await open(t, `http://127.0.0.1:${shop.admins['f1']}/`)
 const releases: string[] = []
 const product = {
-  routes: [{ path: '/*', command: 'node server.js' }],
-  commands: { clock: 'node clock.js' },
+  routes: [
+    { path: '/assets/*', files: '../public' },
+    { path: '/*', command: 'node server.js' },
+  ],
+  commands: { clock: 'node clock.js', mailer: { command: 'node clock.js', count: 2 } },
   schedules: { nightly: { command: 'node nightly.js', cron: '0 3 * * *' } },
 }
 
@@ -32,7 +35,11 @@ await t.test('says what to do before the first push, and then shows the product'
   await tab.screenshots('waiting')
   shop.configure(product)
   shop.code('good')
-  fleet.write({ 'clock.js': 'setInterval(() => {}, 1000)', 'nightly.js': 'process.exit(3)' })
+  fleet.write({
+    'clock.js': 'setInterval(() => {}, 1000)',
+    'nightly.js': 'process.exit(3)',
+    'public/app.css': '',
+  })
   releases.push(await fleet.push())
   await tab.shows('#release', new RegExp(`Release ${releases[0]} push by `))
   await tab.shows('#processes', /clock n\d ready .*web n1 ready .*web n2 ready/)
@@ -41,7 +48,8 @@ await t.test('says what to do before the first push, and then shows the product'
   await tab.shows('#warnings', /Nothing needs attention/)
 })
 
-sendSteadily(t, shop.url, 10)
+sendSteadily(t, shop.url, 20)
+sendSteadily(t, `${shop.url}/assets/app.css`, 5)
 
 await t.test('a release that answers 500 is an outage', async (t) => {
   await tab.shows('#site.good', /The site serves/)
@@ -114,9 +122,10 @@ await t.test(
 )
 
 await t.test('a failed run of a schedule needs attention', async (t) => {
+  await tab.shows('#site.good', /The site serves/)
+  await tab.screenshots('product')
   await fleet.aries('schedules', 'nightly', '--run')
   await tab.shows('#schedules tr.hot', /nightly.*failed/)
   await tab.shows('#warnings', /nightly/)
-  await tab.screenshots('product')
   t.same(tab.errors, [])
 })
