@@ -466,9 +466,9 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
   front: operation({
     http: 'GET /api/front',
     place: 'member',
-    does: 'Returns the status of this front, its listeners, certificates and upstreams, and its traffic of the last 15 minutes: requests, errors and the 99th percentile of the response time, for all routes together, each route and each target.',
+    does: 'Returns the status of this front, its listeners, certificates and upstreams, and its traffic of the last 15 minutes: requests, errors, clients that gave up and the 99th percentile of the response time, for all routes together, each route and each target.',
     answers: answer<FrontInfo>(
-      'Series with one value for each 15 seconds. The last interval may still be running. Routes without requests are left out; of the targets, the busiest 200 are returned.',
+      'Series with one value for each 15 seconds, and then the present value. Routes without requests are left out; of the targets, the busiest 200 are returned.',
     ),
     errors: ['ARIES_E_BAD_REQUEST'],
   }),
