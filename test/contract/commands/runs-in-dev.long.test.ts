@@ -76,5 +76,7 @@ await t.test('with other machines in the files, an option has to say which is me
   t.match(await run('run', '--', 'true'), refusal)
   t.match(await run('schedules', 'nightly', '--run'), refusal)
   t.match(await run('schedules', 'nightly', '--run', '--dev'), { code: 0, stderr: /of aries dev/ })
-  t.match(await run('run', '--remote', '--', 'true'), { stderr: /^cluster production at / })
+  const named = { stderr: /^cluster production at / }
+  t.match(await run('run', '--remote', '--', 'true'), named)
+  t.match(await run('schedules', 'nightly', '--run', '--remote'), named)
 })
