@@ -24,6 +24,8 @@ export interface Migrations {
   /** Releases that are not accepted, and whose code some states may need. */
   readonly releases: readonly (ClassAtVersion & { readonly release: string })[]
   readonly accepted: string | undefined
+  /** The id of the accepted variables of `aries env`. */
+  readonly acceptedVariables?: string | undefined
   /** The node has missed the accepted release, so the versions of its own code say nothing of the stored states. */
   readonly isBehind: boolean
   /** The staged release is accepted. */

@@ -479,6 +479,7 @@ export function nodeParts(
       incarnation,
       currentConfig: config,
       acceptedRelease: () => migrations()?.accepted,
+      acceptedVariables: () => migrations()?.acceptedVariables,
       refusal: () => admission.refusal(),
     },
   )

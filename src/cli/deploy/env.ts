@@ -139,8 +139,9 @@ async function typed(name: string): Promise<string> {
   const hasMore = terminal.line !== '' || lines.slice(1).some(Boolean)
   terminal.close()
   process.stderr.write('\n')
+  const value = lines[0] ?? refuse('the command was cancelled, and nothing has changed')
   if (hasMore) refuse(`the value has several lines; use \`aries env set ${name} < FILE\``)
-  return lines[0] ?? refuse('the command was cancelled, and nothing has changed')
+  return value
 }
 
 function refuse(why: string): never {

@@ -68,6 +68,8 @@ interface CommandRunsInit {
   /** The configuration in force, which may be that of a release on trial. */
   readonly currentConfig: () => Config
   readonly acceptedRelease: () => string | undefined
+  /** Their id. */
+  readonly acceptedVariables: () => string | undefined
   /** Why the node takes no new work. */
   readonly refusal: () => string | undefined
 }
@@ -101,7 +103,8 @@ export class CommandRuns {
   /** Code on trial runs nothing here, and neither does a node that has missed a push. Call it before the configuration changes. */
   acceptedConfig(): Config | undefined {
     const isAccepted = (config: Config | undefined): boolean =>
-      config?.release === this.#init.acceptedRelease()
+      config?.release === this.#init.acceptedRelease() &&
+      config?.variables?.id === this.#init.acceptedVariables()
     const current = this.#init.currentConfig()
     if (current.release === undefined || isAccepted(current)) this.#lastAccepted = current
     else if (!isAccepted(this.#lastAccepted)) return undefined

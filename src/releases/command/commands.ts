@@ -1,6 +1,7 @@
 /** `aries push`, `aries rollback` and `aries releases`. Each resolves with its result, as data and as text. */
 import { count } from '../../admin/text.ts'
 import { toAriesError } from '../../base/errors.ts'
+import { wayTo } from '../../wire/admin-connector.ts'
 import { historyOf, isAhead, type Ledger, runningAttempt } from '../shared/ledger.ts'
 import { lowerPriority } from '../shared/low-priority.ts'
 import { refuse } from '../shared/manifest.ts'
@@ -184,7 +185,7 @@ export async function withCluster<T>(
 ): Promise<T> {
   const cluster = await Cluster.connect(access.admin, access.keys, command)
   try {
-    tools.remark(`cluster ${cluster.name} at ${access.admin}`)
+    tools.remark(`cluster ${cluster.name} at ${wayTo(access.admin)}`)
     cluster.mustBeComplete()
     cluster.mustHaveOneOrigin()
     await cluster.readLedger()

@@ -30,6 +30,9 @@ export function migrationsOf(follower: Follower): Migrations {
     get accepted() {
       return copy.ledger.accepted
     },
+    get acceptedVariables() {
+      return copy.ledger.variables?.id
+    },
     get isBehind() {
       return follower.staged?.isBehind === true
     },

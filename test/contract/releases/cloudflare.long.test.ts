@@ -1,7 +1,7 @@
 import { cpSync, existsSync } from 'node:fs'
 import { join } from 'node:path'
 import t from 'tap'
-import { aries } from '../../helpers/aries.ts'
+import { aries, startAries } from '../../helpers/aries.ts'
 import { freePorts } from '../../helpers/ports.ts'
 import { until } from '../../helpers/until.ts'
 import { Fleet, get, isOk, KEY, PATIENCE_MS } from './fleet.ts'
@@ -91,6 +91,10 @@ t.test(
     t.match(await fleet.aries('rollback', first, '--yes'), { code: 0 })
     await serves('one')
     t.equal(await get(web, '/'), 'one secret one 4')
+
+    const options = { cwd: fleet.project, env: { ARIES_CLUSTER_KEY: KEY }, input: 'sealed' }
+    t.match(await startAries(['env', 'set', 'TOKEN', '--trial', '0'], options).ended, { code: 0 })
+    t.equal(await get(web, '/'), 'one sealed one 5', 'a value of `aries env` wins')
   },
 )
 
