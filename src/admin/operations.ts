@@ -384,7 +384,7 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
     timeoutMs: 30_000,
   }),
   runcommand: operation({
-    http: 'POST /api/jobs/command',
+    http: 'POST /api/jobs/start/command',
     place: 'any-node',
     does: 'Starts a command of the current release as a job, at once. `node` chooses its node. With `terminal`, it is a console for `aries run`.',
     answers: answer<JobInfo>('The job.'),
@@ -394,7 +394,7 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
     timeoutMs: 60_000,
   }),
   runschedule: operation({
-    http: 'POST /api/jobs/schedule',
+    http: 'POST /api/jobs/start/schedule',
     place: 'any-node',
     does: 'Starts the command of a schedule now, unless its last run goes on.',
     answers: answer<JobInfo>('The job.'),

@@ -173,6 +173,6 @@ t.test('refuses invalid jobs', async (t) => {
 })
 
 t.test('a machine that accepts no pushes runs no command', async (t) => {
-  const { status, body } = await cluster.post('/api/jobs/command', { words: ['true'] })
+  const { status, body } = await cluster.post('/api/jobs/start/command', { words: ['true'] })
   t.match([status >= 400, JSON.stringify(body)], [true, 'needs a machine that accepts pushes'])
 })
