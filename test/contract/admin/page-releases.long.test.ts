@@ -79,7 +79,8 @@ await t.test('shows a rollback as `aries releases` does', async (t) => {
 })
 
 await t.test('the copies of a restarted node have the release of the others', async (t) => {
-  // The code stays, so only the restarted node runs it from the folder of this release.
+  // The code is that of the accepted release, so only the restarted node runs it from the folder of this one.
+  shop.code('good')
   shop.configure({ ...product, routes: [{ path: '/ping', respond: {} }, ...product.routes] })
   const release = await fleet.push()
   await fleet.cutPower('n2')
