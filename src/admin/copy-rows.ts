@@ -22,7 +22,8 @@ export const COPY_COLUMNS: readonly Column<CopyRow>[] = [
   { title: 'note', cell: ({ note }) => note },
 ]
 
-export function copyRows(statuses: readonly NodeStatusInfo[]): CopyRow[] {
+/** `notesRelease`: false if the release has a column of its own. */
+export function copyRows(statuses: readonly NodeStatusInfo[], notesRelease = true): CopyRow[] {
   const all = statuses.flatMap(({ id, copies = [] }) =>
     copies.map((copy) => ({ ...copy, node: id })),
   )
@@ -33,7 +34,7 @@ export function copyRows(statuses: readonly NodeStatusInfo[]): CopyRow[] {
   const noteOf = ({ delay, lastEnd, ...copy }: Omit<CopyRow, 'note'>): string =>
     [
       releasesDiffer && copy.release
-        ? `release ${copy.release}`
+        ? notesRelease && `release ${copy.release}`
         : hasOtherGeneration(copy) && `generation ${copy.generation}`,
       delay && `it ${delay}`,
       lastEnd && `the last copy ${lastEnd}`,

@@ -81,6 +81,7 @@ export async function gatherPage(view: ClusterView, request: PageRequest): Promi
       : orWhyNot(() => view.ask('state', { ...parseWorkerId(name), bytesMax: STATE_BYTES_MAX })),
   ])
   const fronts = front ? [front, ...others] : others
+  const root = config.pushedFiles?.root
   const all = cluster.routes.map((info, i) => ({ info, route: config.routes[i]! }))
   const routes = Array.from(
     Map.groupBy(all, ({ info }) => info.row!),
@@ -92,7 +93,7 @@ export async function gatherPage(view: ClusterView, request: PageRequest): Promi
         row,
         kind: info.kind,
         takes: same.map((each) => routeText(each.info)).join(', '),
-        goesTo: targetText(route),
+        goesTo: root ? targetText(route).replace(`${root}/`, '') : targetText(route),
         backend: backend ?? nameOfRoute(route),
         command: program?.name,
         traffic: trafficOf(fronts, 'routes', row),

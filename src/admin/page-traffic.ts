@@ -6,7 +6,7 @@ import type { TrafficSeries } from './traffic-info.ts'
 export const TRAFFIC_TITLES = ['requests/s', 'errors', 'gave up', 'p99']
 
 /** A chart has room for at least so many values. A shorter series is at its end. */
-const WIDTH_MIN = 16
+const WIDTH_MIN = 8
 const HEIGHT = 32
 /** From this share on, failures stand out. */
 export const NOTICEABLE_SHARE = 0.05

@@ -143,7 +143,7 @@ function routeTable({ routes, fronts }: PageData, { troubles }: Verdict): Html |
 }
 
 function processTable({ statuses }: PageData): Html | undefined {
-  const rows = copyRows(statuses)
+  const rows = copyRows(statuses, false)
   const release: Column<CopyRow> = { title: 'release', cell: (row) => row.release ?? '-' }
   const columns = rows.some((row) => row.release)
     ? COPY_COLUMNS.toSpliced(3, 0, release)

@@ -173,7 +173,7 @@ function routeWarnings(
       const cause =
         sum('gaveUp') >= sum('errors')
           ? 'its servers hang, or are overloaded'
-          : '`aries explain --requests` shows the errors'
+          : 'see `aries logs` and `aries explain --requests`'
       return `${fronts.map(({ id }) => id).join(', ')}: route ${route ? routeText(route) : row} fails: of ${sum('requests')} requests in the last ${time}, ${ends.filter(Boolean).join(' and ') || 'none has been answered'}; ${cause}`
     },
   )
