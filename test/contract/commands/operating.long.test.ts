@@ -128,7 +128,7 @@ await t.test('tables, the page and the metrics have the copies', async (t) => {
   t.same(JSON.parse((await fleet.aries('ps', '--json')).stdout), [])
   const { stdout: status } = await fleet.aries('status')
   t.match(status, /^n2 .*, relay \d+ at \d+, 3 copies$/m)
-  t.match(status, /^\/\* +command +web$/m)
+  t.match(status, /^\/\* .* command +web$/m)
   t.match((await fleet.aries('upstreams')).stdout, /^command:rpc +f1 +in .* 2 copies$/m)
   const page = await get(shop.admins['f1']!, '/')
   t.match(page, /Copies of commands.*>rpc<.*>ready<.*>command web</s)
