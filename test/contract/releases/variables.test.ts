@@ -1,6 +1,6 @@
 /** What `aries env` refuses before it asks a cluster. */
 import t from 'tap'
-import { startAries } from '../../helpers/aries.ts'
+import { aries, startAries } from '../../helpers/aries.ts'
 
 const env = (args: string, input = '') =>
   startAries(['env', ...args.split(' '), '--admin', '127.0.0.1:1'], { input }).ended
@@ -24,4 +24,34 @@ t.test('an import names the line that it cannot read', async (t) => {
   })
   t.match(await env('import -', '# nothing\n'), { code: 2, stderr: /has no variables/ })
   t.match(await env('import no-such-file'), { code: 1, stderr: /no-such-file: / })
+})
+
+t.test(
+  'each command takes the options of a push, and reports a silent cluster as JSON',
+  async (t) => {
+    const push = ['--force', '--trial', '0', '--finish-timeout', '1s']
+    const outcomes = await Promise.all([
+      aries(['env', 'set', 'A', '--admin', '127.0.0.1:1', '--json', ...push]),
+      aries(['env', 'unset', 'A', '--admin', '127.0.0.1:1', '--json', ...push]),
+      startAries(['env', 'import', '-', '--admin', '127.0.0.1:1', '--json', ...push], {
+        input: 'A=1',
+      }).ended,
+      aries(['env', 'list', '--admin', '127.0.0.1:1', '--json'], {
+        env: { ARIES_CLUSTER_KEY: 'a key that is long enough' },
+      }),
+    ])
+    for (const outcome of outcomes)
+      t.match(outcome, { code: 1, stderr: /^\{.*ARIES_E_ADMIN_UNREACHABLE/s })
+  },
+)
+
+t.test('--dev and --remote exclude each other', async (t) => {
+  const outcomes = await Promise.all([
+    aries(['env', 'set', 'A', '--dev', '--remote']),
+    aries(['env', 'unset', 'A', '--dev', '--remote']),
+    aries(['env', 'import', '-', '--dev', '--remote']),
+    aries(['env', 'list', '--dev', '--remote']),
+  ])
+  for (const outcome of outcomes)
+    t.match(outcome, { code: 2, stderr: /'--dev' cannot be used with/ })
 })
