@@ -1,5 +1,6 @@
 /** The CPU time of the members of three machines, without an open admin page and with one. */
 import { setTimeout as sleep } from 'node:timers/promises'
+import { REFRESH } from '../src/admin/page-script.ts'
 import { TestCluster } from '../test/helpers/cluster.ts'
 import { until } from '../test/helpers/until.ts'
 import { type Outcome, type RunOptions, runBenchmark } from './benchmark.ts'
@@ -29,6 +30,7 @@ interface Row {
   readonly cost: number
   readonly othersCost: number
   readonly pageKb: number
+  readonly periodS: number
 }
 
 const COLUMNS: readonly Column<Row>[] = [
@@ -38,6 +40,7 @@ const COLUMNS: readonly Column<Row>[] = [
   { key: 'cost', title: '% for the page', digits: 1, spread: true },
   { key: 'othersCost', title: '% at each other member', digits: 1, spread: true },
   { key: 'pageKb', title: 'page kB' },
+  { key: 'periodS', title: 'every s' },
 ]
 
 async function read(url: string, method = 'GET'): Promise<string> {
@@ -48,10 +51,6 @@ async function read(url: string, method = 'GET'): Promise<string> {
   const text = await response.text()
   if (!response.ok) throw new Error(`${url}: ${response.status} ${text}`)
   return text
-}
-
-async function everySecond(seconds: number, work: () => Promise<unknown>): Promise<void> {
-  for (let i = 0; i < seconds; i++) await Promise.all([work(), sleep(1_000)])
 }
 
 async function measure(cluster: TestCluster, member: string, seconds: number): Promise<Row> {
@@ -65,13 +64,15 @@ async function measure(cluster: TestCluster, member: string, seconds: number): P
     })
   const percentsOf = async (work: () => Promise<unknown>): Promise<number[]> => {
     const [before, startedMs] = [used(), performance.now()]
-    await everySecond(seconds, work)
+    for (let ms = 0; ms < 1_000 * seconds; ms += periodMs)
+      await Promise.all([work(), sleep(periodMs)])
     return used().map((now, i) => (100_000 * (now - before[i]!)) / (performance.now() - startedMs))
   }
   progress(`the page of ${member}`)
   const page = await read(url)
   if (page.includes('does not answer:')) throw new Error('the page lacks a member')
   // An open page fetches itself in the same way.
+  const periodMs = page.length > REFRESH.largeLength ? REFRESH.largeMs : REFRESH.usualMs
   const [open, othersOpen] = await percentsOf(() => read(url))
   const [closed, othersClosed] = await percentsOf(async () => undefined)
   return {
@@ -80,6 +81,7 @@ async function measure(cluster: TestCluster, member: string, seconds: number): P
     open: open!,
     cost: open! - closed!,
     othersCost: othersOpen! - othersClosed!,
+    periodS: periodMs / 1_000,
     pageKb: Buffer.byteLength(page) / 1_000,
   }
 }

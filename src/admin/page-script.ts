@@ -5,8 +5,11 @@ const IDIOMORPH = readFileSync(
   'utf8',
 )
 
+/** The time between two refreshes. A large page, as with a hundred routes, costs its member and the network more. */
+export const REFRESH = { usualMs: 1_000, largeMs: 2_000, largeLength: 150_000 } as const
+
 /**
- * Fetches the page every second, and changes only what differs. A member needs up to 2 s when a peer hangs, so figures
+ * Fetches the page again and again, and changes only what differs. A member needs up to 2 s when a peer hangs, so figures
  * count as old after 3.5 s. The banner is outside `#page`, which is the part that the member renders.
  */
 export const SCRIPT = `${IDIOMORPH}
@@ -14,6 +17,7 @@ const find = (selector, within = document) => within.querySelector(selector)
 let shownMs = Date.now()
 let title = document.title
 let refusal = ''
+let periodMs = ${REFRESH.usualMs}
 let isPressed = false
 for (const type of ['pointerdown', 'pointerup', 'pointercancel', 'contextmenu', 'blur'])
   addEventListener(type, () => setTimeout(() => { isPressed = type === 'pointerdown' }))
@@ -60,7 +64,9 @@ function show(next) {
 async function refresh() {
   // An address with a password in it cannot be fetched.
   const response = await fetch(location.origin + location.pathname + location.search, { signal: AbortSignal.timeout(5000), headers: { accept: 'text/html' } })
-  const next = new DOMParser().parseFromString(await response.text(), 'text/html')
+  const text = await response.text()
+  periodMs = text.length > ${REFRESH.largeLength} ? ${REFRESH.largeMs} : ${REFRESH.usualMs}
+  const next = new DOMParser().parseFromString(text, 'text/html')
   refusal = response.status === 401 ? ' asks for a login: reload the page.' : ''
   if (!isPressed && find('#page[data-member]', next)) show(next)
 }
@@ -69,10 +75,10 @@ addEventListener('DOMContentLoaded', async () => {
   if (!find('#page[data-member]')) return
   setInterval(showAge, 250)
   const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms))
-  for (let second = sleep(1000); ; ) {
-    await second
+  for (let period = sleep(periodMs); ; ) {
+    await period
     while (document.hidden || isPressed || find('#live')?.checked === false) await sleep(100)
-    second = sleep(1000)
+    period = sleep(periodMs)
     await refresh().catch(() => {})
     showAge()
   }

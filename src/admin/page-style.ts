@@ -38,7 +38,7 @@ ul { margin: 0; padding-left: 1.2rem }
 li { margin-top: .2rem; white-space: pre-line }
 .chart { display: inline-block; width: 5rem; height: 1.1rem; border-bottom: 1px solid var(--line); fill: var(--calm); vertical-align: middle }
 .chart .failed { fill: var(--hot) }
-.trend { display: inline-block; min-width: 3.6rem }
+.trend { display: inline-block; min-width: 4.2rem }
 .boxes { display: grid; grid-template-columns: repeat(auto-fit, minmax(min(17rem, 100%), 1fr)); gap: 1rem }
 .boxes + .boxes { margin-top: 1rem }
 h3 { display: flex; flex-wrap: wrap; justify-content: space-between; gap: 0 .6rem; align-items: baseline; margin: 0 0 .4rem; font-size: 1.05rem }
