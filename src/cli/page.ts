@@ -68,7 +68,8 @@ async function pass(
   // The page outlives the member, and the machine, with which it began.
   const admin = (await currentTunnel()?.findMember()) ?? options.admin
   await withClient({ admin }, async (client) => {
-    const { statusCode, headers, body } = await client.get(path, { accept })
+    // Under another host than its own, the page has no links to admin ports, which the browser cannot reach.
+    const { statusCode, headers, body } = await client.get(path, { accept, host: 'localhost' })
     const { connection: _, 'keep-alive': __, ...passed } = headers
     await pipeline(body, response.writeHead(statusCode, passed))
   })
