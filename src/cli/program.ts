@@ -494,6 +494,17 @@ or reads the first line of the standard input. Linked folders and your own datab
     .argument('[folder]', 'where to write')
     .addOption(CONFIG)
     .runs(async () => (await import('./backup/here.ts')).backupHere)
+  program
+    .command('move-store', { hidden: true })
+    .description('used on a machine by `aries setup`, to move its store to PostgreSQL')
+    .addOption(CONFIG)
+    .runs(async () => (await import('./move-store.ts')).moveStoreHere)
+  program
+    .command('check-growth', { hidden: true })
+    .description('used on a machine by `aries setup`, to find what would break on several machines')
+    .argument('[allowed...]', 'variables that may name a service at localhost')
+    .addOption(CONFIG)
+    .runs(async () => (await import('./move-store.ts')).checkGrowth)
   command(program, 'adopt-store', 'assign the configured store to the configured cluster')
     .addOption(CONFIG)
     .addOption(MAP)

@@ -368,8 +368,13 @@ class NodeRestart {
   async #isAlone(): Promise<boolean> {
     const { members } = await this.#client.call('cluster')
     return !members.some(
-      ({ id, role, state, draining, cordoned }) =>
-        id !== this.#id && role === 'node' && state === 'alive' && !draining && !cordoned,
+      ({ id, role, state, incarnation, draining, cordoned }) =>
+        id !== this.#id &&
+        role === 'node' &&
+        state === 'alive' &&
+        incarnation > 0 &&
+        !draining &&
+        !cordoned,
     )
   }
 

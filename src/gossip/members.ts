@@ -248,7 +248,9 @@ export class Members {
     if (boot !== undefined && boot !== entry.boot) return
     // It has just refuted the previous report: its data port opens later than its gossip port.
     const isNew = entry.state === 'alive' && nowMs - entry.sinceMs < this.#times.probeIntervalMs
-    if (isNew && !hasEnded) return
+    // Only others have heard it. It may still listen at the address that an earlier cluster file gave it.
+    const isHearsay = isSeen(entry) && entry.lastPacketMs === Number.NEGATIVE_INFINITY
+    if ((isNew || isHearsay) && !hasEnded) return
     entry.refused = true
     if (entry.state === 'unreachable') {
       this.#transitions.push({ entry, before: entry.state })

@@ -77,6 +77,8 @@ export interface NodeCode {
   /** See `delayOf`. */
   readonly copyDelay?: string | undefined
   readonly isDeploying: boolean
+  /** The node cannot deploy yet, as while it waits for the store. */
+  readonly isStarting?: boolean
   /** A deploy has stopped, and has left workers with its code, although they can return to the accepted code. */
   readonly hasStranded: boolean
   /** The working directories of its jobs and copies. */

@@ -1,8 +1,9 @@
+import { isLoopback } from '../base/address.ts'
 import type { WorkerId } from '../base/identity.ts'
 import { isIsolated } from '../config/classes.ts'
 import type { Config } from '../config/schema.ts'
-import { isMinority, quorumOf } from '../gossip/quorum.ts'
-import type { GossipDriver, LoadVector } from '../gossip/types.ts'
+import { isMinority, quorumOf, votersOf } from '../gossip/quorum.ts'
+import type { GossipDriver, KnownMember, LoadVector } from '../gossip/types.ts'
 import { MEMORY_FULL, USHER } from '../placement/limits.ts'
 import { isAbove, roomBelow } from '../placement/memory-limits.ts'
 import type { StoreCheck } from './ownership/one-store.ts'
@@ -67,8 +68,15 @@ export class Admission {
 
   /** Why this node accepts no new workers: it sees a minority of the map. Undefined: it sees enough. */
   minorityNote(): string | undefined {
-    const quorum = quorumOf(this.#deps.gossip.members())
+    const { gossip } = this.#deps
+    const quorum = quorumOf(gossip.members())
     if (!isMinority(quorum)) return undefined
+    // While a cluster grows from one machine, its node cannot reach the new ones before its restart.
+    const isLocal = ({ host }: KnownMember): boolean => isLoopback(host)
+    const { own = [], others = [] } = Object.groupBy(votersOf(gossip.members()), ({ id }) =>
+      id === this.#init.node ? 'own' : 'others',
+    )
+    if (own.some(isLocal) && !others.some(isLocal)) return undefined
     return `node ${this.#init.node} sees ${quorum.seen} of ${quorum.of} nodes, fewer than half`
   }
 

@@ -31,8 +31,8 @@ export interface NodeInit {
   readonly checkRestart: () => Promise<void>
   /** Resolves when the configuration on disk is in force, or refused. */
   readonly refreshConfig: () => Promise<void>
-  /** Calls `register` when the node may use the store, and waits for that. Rejects when the node is stopped. */
-  readonly entersStore: (register: () => Promise<void>) => Promise<void>
+  /** Calls `register` when the node may use the store, and waits for that. Calls `onAway` while it cannot be reached. Rejects when the node is stopped. */
+  readonly entersStore: (register: () => Promise<void>, onAway: () => void) => Promise<void>
   /** Why the node still waits for the store. */
   readonly waitsFor: () => string | undefined
   /** Another process registered under this node's id: see `LeaseEvents`. */

@@ -28,6 +28,8 @@ const STOP_CHECK_MS = 250
 
 /** A node: its control loop and its child processes. It runs no user code and sees no client data. */
 export class Node {
+  /** Set before a stop ends the wait for the store. The copies that serve meanwhile then finish their responses. */
+  isStopPlanned = false
   readonly #deps: NodeDeps
   readonly #init: NodeInit
   readonly #copyRequests: CopyRequests
@@ -38,6 +40,7 @@ export class Node {
   readonly #storeUrl: string
   /** That of the member, with the classes that once had schedules. */
   #config: Config
+  #hasStarted = false
   #isDrainedForRestart = false
   /** When a planned stop began. */
   #stopMs: number | undefined
@@ -98,13 +101,21 @@ export class Node {
       await this.#rpc.start(bindOf(entry), entry.data)
       await gossip.start()
       await joiner?.start()
-      await this.#init.entersStore(() => lease.start())
+      await this.#init.entersStore(
+        () => lease.start(),
+        () => parts.copies.startUncounted(),
+      )
       parts.copies.start()
       await Promise.all([children.start(), peers.rehearse(this.id)])
     } catch (error) {
+      if (this.isStopPlanned) {
+        parts.copies.leave()
+        await parts.copies.end(false)
+      }
       await this.#end()
       throw error
     }
+    this.#hasStarted = true
     load.start()
     parts.memory.oom.start()
     parts.leaseHeartbeat.start()
@@ -360,6 +371,7 @@ export class Node {
       copyFailure: commandFailures(this.#parts.copies)[0],
       copyDelay: delayOf(this.#parts.copies.infos),
       isDeploying: runs.isBusy,
+      isStarting: !this.#hasStarted,
       hasStranded: deploy.stranded.length > 0 && newerCode.generations.length === 0,
       cancel: () => void runs.cancel(),
       giveWay: () => runs.giveWay(),

@@ -19,6 +19,7 @@ import { NODE_METRICS } from './metrics.ts'
 import { Node } from './node.ts'
 import { enterStore, markAddress } from './ownership/enter-store.ts'
 import { findOtherStore, newStoreRefusal, StoreCheck } from './ownership/one-store.ts'
+import { finishMove, storeInUse } from './ownership/store-move.ts'
 import { StoreWait } from './ownership/store-wait.ts'
 import { CodeImages, openFile } from './processes/code-images.ts'
 
@@ -27,10 +28,19 @@ const CUT_RESPONSES = 'ARIES_CUT_RESPONSES'
 const MUST_END = 'must-end'
 /** How often a node of `aries dev` looks at an SQLite store for its eviction. */
 const DEV_POLL_MS = 500
+/** A node that has not reached its store by then starts the commands that need none. */
+const STORE_AWAY_MS = 1_000
 
 /** Builds and starts a node that the map declares or that joins. */
-export async function runNode(options: RunOptions): Promise<Running> {
-  const own = ownEntry('node', options)
+export async function runNode(given: RunOptions): Promise<Running> {
+  const own = ownEntry('node', given)
+  await finishMove(given.config, given.log).catch((error: unknown) => {
+    given.log.error(
+      { err: error },
+      'the move of the store to PostgreSQL has failed; correct the cause in `err`, and run `aries setup` again',
+    )
+  })
+  const options = { ...given, config: { ...given.config, store: await storeInUse(given.config) } }
   const { config, log, id, isDev } = options
   for (const warning of storeWarnings(config.store)) log.warn(warning)
   const store = await openStore(
@@ -134,14 +144,15 @@ class RunningNode implements Running {
     this.#member.stopPhase = this.#node.isAlone ? 'serving' : 'finishing'
     this.#init.log.info({ reason }, 'node is stopping')
     await this.#member.clusterKeys.stop()
+    // When all members stop, or the others use another store, no node can take the workers.
+    const planned = reason !== 'cluster-stops' && reason !== MUST_END
+    this.#node.isStopPlanned = planned
     this.#wait.stop()
     const hasStarted = await this.serving.then(
       () => true,
       () => false,
     )
     if (hasStarted) {
-      // When all members stop, or the others use another store, no node can take the workers.
-      const planned = reason !== 'cluster-stops' && reason !== MUST_END
       if (planned) await this.#node.prepareStop()
       await this.#node.stop(planned)
       if (end === RESTART) {
@@ -208,21 +219,33 @@ class RunningNode implements Running {
           void this.stop(RESTART, RESTART)
         },
         refreshConfig: refresh,
-        entersStore: (register) => {
-          const enter = (): Promise<void> => this.#enterStore(register)
-          return isDev ? enter() : this.#wait.until(enter)
-        },
+        entersStore: (register, onAway) =>
+          isDev ? this.#enterStore(register) : this.#waitForStore(register, onAway),
         waitsFor: () => this.#wait.reason,
         onNodeReplaced: (error) => void this.#mustEnd(error),
       },
     )
   }
 
+  /** A store that refuses this node is not away: the node may be a copy of one that runs elsewhere. */
+  async #waitForStore(register: () => Promise<void>, onAway: () => void): Promise<void> {
+    const silence = realWorld.clock.after(STORE_AWAY_MS, () => {
+      if (this.#init.store.id === 0) onAway()
+    })
+    const enter = (): Promise<void> =>
+      this.#enterStore(register).catch((error: unknown) => {
+        if (toAriesError(error).code === 'ARIES_E_STORE') onAway()
+        throw error
+      })
+    await this.#wait.until(enter).finally(() => silence.cancel())
+  }
+
   async #enterStore(register: () => Promise<void>): Promise<void> {
     const { log, store, config, entry, id } = this.#init
     const { gossip } = this.#member
+    await finishMove(config, log)
     await store.connect?.()
-    if (config.hasMachineStore) {
+    if (config.hasMachineStore && store.checkMoved) {
       await markAddress(store, config.map.cluster, config.store)
       await this.#storeCheck?.untilIdIsKnown()
     }

@@ -2,16 +2,19 @@
 import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import * as fs from 'node:fs'
-import { dirname, join, relative } from 'node:path'
+import { basename, dirname, join, relative } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
 import { pipeline } from 'node:stream/promises'
+import { parseDocument } from 'yaml'
 import { bytes } from '../../admin/text.ts'
 import { AriesError } from '../../base/errors.ts'
 import { temporaryFolder } from '../../base/files.ts'
+import { createLogger } from '../../base/log.ts'
 import { VERSION } from '../../base/version.ts'
 import type { Config } from '../../config/schema.ts'
 import { serviceUserOf } from '../../config/service.ts'
 import { sqliteFile } from '../../config/store.ts'
+import { storeInUse } from '../../node/ownership/store-move.ts'
 import { becomeUser } from '../check/become-user.ts'
 import { loadServedConfig, releasesCode } from '../members/releases.ts'
 import { type ConfigOptions, configFileOf } from '../terminal/options.ts'
@@ -23,6 +26,8 @@ const DAILY = /^\d{4}-\d\d-\d\d\.db$/
 /** A copy leaves so much of its disk to the store, which may be on the same one. */
 const SPARE_BYTES = 256 * 2 ** 20
 const BUSY_MS = 30_000
+/** Where the data of a PostgreSQL is restored, below `releases.folder`. */
+const RESTORED_STORE = '.aries/aries.db'
 
 export async function backupHere(
   job: 'daily' | 'send' | 'restore',
@@ -39,14 +44,21 @@ export async function backupHere(
     if (error.code !== 'ARIES_E_NO_TARGET') throw error
     return undefined
   })
-  if (job === 'daily') return print(keepDaily(config && sqliteFile(config.store), folder))
+  if (job === 'daily') return print(await keepDaily(config && (await storeOf(config)), folder))
   if (config?.release !== undefined && config.keyFile !== undefined) return send(config, file)
   throw new AriesError('ARIES_E_USAGE', 'there is nothing to back up before the first push')
 }
 
-/** Returns its report. */
-function keepDaily(store: string | undefined, folder: string): string {
-  if (store === undefined || !fs.existsSync(store)) return 'this machine has no store'
+/** Undefined: there is none yet, or it is a database that the project names, which a restore goes on using. */
+async function storeOf(config: Config): Promise<string | undefined> {
+  const store = await storeInUse(config)
+  const file = sqliteFile(store)
+  return (file === undefined ? config.hasMachineStore : fs.existsSync(file)) ? store : undefined
+}
+
+/** Resolves with its report. */
+async function keepDaily(store: string | undefined, folder: string): Promise<string> {
+  if (store === undefined) return 'this machine has no store'
   const name = `${new Date().toISOString().slice(0, 10)}.db`
   const draft = join(folder, 'draft')
   const kept = (): string[] =>
@@ -55,30 +67,44 @@ function keepDaily(store: string | undefined, folder: string): string {
       .filter((each) => DAILY.test(each))
       .toSorted()
   fs.rmSync(draft, { force: true })
-  for (const old of kept().slice(0, -1)) {
-    if (lackingBytes(store, folder) > 0) fs.rmSync(join(folder, old))
-  }
-  copyStore(store, draft)
+  await copyStore(
+    store,
+    draft,
+    kept()
+      .slice(0, -1)
+      .map((old) => join(folder, old)),
+  )
   execFileSync('sync', [draft])
   fs.renameSync(draft, join(folder, name))
   for (const old of kept().slice(0, -DAYS_KEPT)) fs.rmSync(join(folder, old))
   return `${join(folder, name)} has the store`
 }
 
-function lackingBytes(store: string, folder: string): number {
+/** Deletes files of `spare`, as far as that is needed. */
+function makeRoom(size: number, folder: string, [oldest, ...spare]: readonly string[]): void {
   const { bavail, bsize } = fs.statfsSync(folder)
-  return fs.statSync(store).size + SPARE_BYTES - bavail * bsize
-}
-
-/** Its state at one moment, while the nodes write. */
-function copyStore(store: string, to: string): void {
-  const lacking = lackingBytes(store, dirname(to))
-  if (lacking > 0)
+  const lacking = size + SPARE_BYTES - bavail * bsize
+  if (lacking <= 0) return
+  if (oldest === undefined)
     throw new AriesError(
       'ARIES_E_FILE',
-      `a copy of the store needs ${bytes(lacking)} more on the disk of ${dirname(to)}; delete files, or enlarge the disk`,
+      `a copy of the store needs ${bytes(lacking)} more on the disk of ${folder}; delete files, or enlarge the disk`,
     )
-  using db = new DatabaseSync(store, { readOnly: true, timeout: BUSY_MS })
+  fs.rmSync(oldest)
+  makeRoom(size, folder, spare)
+}
+
+/** Writes its state at one moment to an SQLite file, while the nodes write. */
+async function copyStore(store: string, to: string, spare: readonly string[] = []): Promise<void> {
+  const checkRoom = (size: number): void => makeRoom(size, dirname(to), spare)
+  const file = sqliteFile(store)
+  if (file === undefined) {
+    const { dumpStore } = await import('../../store/drivers/transfer/dump.ts')
+    const log = createLogger({ role: 'node', id: 'backup' }, 'silent')
+    return dumpStore(log, { url: store, file: to }, checkRoom)
+  }
+  checkRoom(fs.statSync(file).size)
+  using db = new DatabaseSync(file, { readOnly: true, timeout: BUSY_MS })
   fs.writeFileSync(to, '', { mode: 0o600 })
   db.prepare('VACUUM INTO ?').run(to)
 }
@@ -91,7 +117,7 @@ async function send(config: Config, machineFile: string): Promise<void> {
   const { line: passphrase } = await splitLine(process.stdin)
   const { folder } = config.releases!
   using work = fs.mkdtempDisposableSync(join(temporaryFolder(), 'aries-backup-'))
-  const store = sqliteFile(config.store)
+  const store = await storeOf(config)
   const head: Head = {
     ariesBackup: 1,
     cluster: config.map.cluster,
@@ -103,11 +129,19 @@ async function send(config: Config, machineFile: string): Promise<void> {
   }
   const key = fs.readFileSync(config.keyFile!, 'utf8')
   fs.writeFileSync(join(work.path, 'aries.key'), key)
-  if (store !== undefined) {
-    copyStore(store, join(work.path, 'store.db'))
-    fs.writeFileSync(join(work.path, 'store.path'), relative(folder, store))
-  }
   copySettings(dirname(machineFile), join(work.path, 'settings'))
+  if (store !== undefined) {
+    await copyStore(store, join(work.path, 'store.db'))
+    const file = sqliteFile(store) ?? join(folder, RESTORED_STORE)
+    fs.writeFileSync(join(work.path, 'store.path'), relative(folder, file))
+    // A restore gives one machine with SQLite, which can grow again.
+    if (sqliteFile(config.store) === undefined) {
+      const copy = join(work.path, 'settings', basename(machineFile))
+      const settings = parseDocument(fs.readFileSync(copy, 'utf8'))
+      settings.set('store', `sqlite:${relative(dirname(machineFile), file)}`)
+      fs.writeFileSync(copy, String(settings))
+    }
+  }
   // After the store, so that no push is known to the store alone.
   const releases = await (await (await releasesCode()).backup()).neededFiles(folder)
   const args = [

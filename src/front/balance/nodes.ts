@@ -48,7 +48,9 @@ export class Nodes {
     const reachable = seen.some(({ isSick }) => !isSick)
       ? seen.filter(({ isSick }) => !isSick)
       : seen
-    const nodes = reachable.length > 0 ? reachable : all
+    // A node that still waits for the store has no host, and knows no owner.
+    const started = reachable.filter(({ hostPorts }) => hostPorts.length > 0)
+    const nodes = [started, reachable].find(({ length }) => length > 0) ?? all
     const sampled = sample(this.#random, nodes, count)
     if (worker === undefined) return sampled
     const last = reachable.find(({ id }) => id === lastOwner)

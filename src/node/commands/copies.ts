@@ -167,12 +167,19 @@ export class Copies {
     return this.finishing.responses > 0 && (this.next?.isSwitched === true || this.#isDrained)
   }
 
+  /** Call it when the node has its first lease. */
   start(): void {
+    this.startUncounted()
+    this.#awaitsClaims = this.watchPlacing()
+    this.#deps.claimant?.begin(this)
+  }
+
+  /** Commands with a `count`, which all background processes have, get no copy without a claim in the store. */
+  startUncounted(): void {
+    if (this.#phase !== 'new') return
     this.accepted = { ...this.accepted, codeRelease: this.#init.config().codeRelease }
     this.#phase = 'running'
-    this.#awaitsClaims = this.watchPlacing()
     this.round()
-    this.#deps.claimant?.begin(this)
   }
 
   codeOf(source: CodeSource): CommandCode {

@@ -328,10 +328,11 @@ export class Follower {
     this.#settledRank = -1
     if (stage || !this.#isInForce(accepted, ledger.map)) await this.#apply(accepted, ledger.map)
     if (!code || this.#stopping.signal.aborted) return true
-    const { release, modules, hasStranded, isDeploying } = code()
+    const { release, modules, hasStranded, isDeploying, isStarting } = code()
     const { codeRelease, variables } = member.config
     const isRunning = release === codeRelease && modules?.variables?.id === variables?.id
     if (isRunning && (!hasStranded || isDeploying)) return true
+    if (isStarting) return false
     // The accepted code may be what the next command is about to replace.
     if (this.ledAttempt || rankOf(this.ledger) !== rankOf(ledger)) return false
     const last = ledger.history.at(-1)

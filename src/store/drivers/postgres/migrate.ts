@@ -64,8 +64,16 @@ const ID = "SELECT value, 'aries_meta'::regclass::oid AS oid FROM aries_meta WHE
 const HAS_LAST_EPOCH = `SELECT FROM aries_meta WHERE name = '${LAST_EPOCH}'`
 const ADD_LAST_EPOCH = `INSERT INTO aries_meta VALUES ('${LAST_EPOCH}', '0') ON CONFLICT DO NOTHING`
 
+/** The note of a database into which a store is being moved. */
+export const ARRIVING = 'arriving'
+const IS_ARRIVING = `SELECT FROM aries_meta WHERE name = '${ARRIVING}'`
+
 /** Brings the schema up to date, also when several processes do. Resolves with the `id` of the store. */
-export async function migrate(client: ClientBase, log: Logger): Promise<number> {
+export async function migrate(
+  client: ClientBase,
+  log: Logger,
+  { mayBeArriving = false } = {},
+): Promise<number> {
   await checkServer(client)
   await client.query(BEGIN)
   await client.query({ text: 'SELECT pg_advisory_xact_lock($1)', values: [MIGRATION_LOCK] })
@@ -79,6 +87,8 @@ export async function migrate(client: ClientBase, log: Logger): Promise<number> 
       values: [String(MIGRATIONS.length)],
     })
   }
+  if (!mayBeArriving && (await client.query(IS_ARRIVING)).rowCount)
+    refuse('its data is still on the way from SQLite; if `aries setup` has ended, run it again')
   const { rowCount } = await client.query(HAS_LAST_EPOCH)
   if (rowCount === 0) await client.query(ADD_LAST_EPOCH)
   const id = await identify(client)
