@@ -42,7 +42,6 @@ t.teardown(async () => {
   await machines.stop()
 })
 const fleet = new Fleet(t)
-process.getBuiltinModule('child_process')
 /** The first machine is the network of this test, so that its loopback can be reached. */
 const HOSTS = [SWITCH_ADDRESS, machines.address(0), machines.address(1)]
 const FILE = fleet.pathOn('m1', '.aries/aries.db')
