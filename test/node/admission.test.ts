@@ -15,7 +15,12 @@ import { until } from '../helpers/until.ts'
 
 function admissionAmong(...states: string[]): Admission {
   return admission(
-    states.map((state, i) => ({ id: `n${i + 1}`, role: 'node', state })) as KnownMember[],
+    states.map((state, i) => ({
+      id: `n${i + 1}`,
+      role: 'node',
+      host: `10.0.0.${i}`,
+      state,
+    })) as KnownMember[],
   )
 }
 
@@ -38,6 +43,23 @@ t.test('a minority of the nodes takes no new workers, the majority does', async 
   const large = admissionAmong('alive', 'alive', 'suspect', 'unreachable', 'unreachable')
   t.equal(large.refusal(), undefined)
 })
+
+t.test(
+  'a node on loopback is no minority among nodes that it cannot reach from there',
+  async (t) => {
+    const among = (...hosts: string[]): string | undefined =>
+      admission(
+        hosts.map((host, i) => ({
+          id: `n${i + 1}`,
+          role: 'node',
+          host,
+          state: i === 0 ? 'alive' : 'unreachable',
+        })) as KnownMember[],
+      ).refusal()
+    t.equal(among('127.0.0.1', '10.0.0.2', '10.0.0.3'), undefined)
+    t.match(among('127.0.0.1', '127.0.0.1', '127.0.0.1'), /fewer than half/)
+  },
+)
 
 t.test('no worker begins where memory runs out', async (t) => {
   const of = (memoryBytes: number): Admission => {
