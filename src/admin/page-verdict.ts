@@ -50,9 +50,9 @@ export function verdictOf(data: PageData): Verdict {
       `${lostText} The site is down, or ${self} is cut off.`,
     )
 
-  const all = routes.map(({ traffic }) => presentOf(traffic))
-  const requests = all.reduce((sum, each) => sum + each.requests, 0)
-  const served = all.reduce((sum, each) => sum + servedOf(each), 0)
+  const requests = routes.reduce((sum, { traffic }) => sum + presentOf(traffic).requests, 0)
+  const served = routes.reduce((sum, route) => sum + servedOf(route, fronts), 0)
+  const failed = routes.reduce((sum, { traffic }) => sum + failedOf(presentOf(traffic)), 0)
   // Those of TCP listeners.
   const others = upstreams
     .map(([name]) => name)
@@ -81,18 +81,15 @@ export function verdictOf(data: PageData): Verdict {
   if (!fronts.some(({ status }) => status.ready || status.isWarmingUp))
     return verdict('hot', 'No front is ready', 'The warnings below say why.')
   const without = lost.length > 0 ? `${lostText} The figures lack that part.` : ''
-  if (requests - served > NOTICEABLE_SHARE * requests)
-    return verdict('warm', 'Some requests fail', without)
-  if (served > 0) return verdict(without ? 'warm' : 'good', 'The site serves', without)
+  if (failed > NOTICEABLE_SHARE * requests) return verdict('warm', 'Some requests fail', without)
+  if (served > 0 || routes.some((route) => responds(route, fronts)))
+    return verdict(without ? 'warm' : 'good', 'The site serves', without)
   const open = fronts.flatMap(({ status }) => Object.values(status.traffic ?? {}))
   const inFlight = open.reduce((sum, each) => sum + each.inFlight, 0)
   const waiting = inFlight > 0 ? ` In flight: ${count(inFlight, 'request')}.` : ''
   const detail = `No route has answered a request in the last seconds.${waiting} ${without}`
-  return verdict(
-    without ? 'warm' : '',
-    inFlight > 0 ? 'Requests are in flight' : 'The site is ready',
-    detail,
-  )
+  const quiet = inFlight > 0 ? 'Requests are in flight' : 'The site is ready'
+  return verdict(without ? 'warm' : '', requests > 0 ? 'No recent response' : quiet, detail)
 }
 
 function troubleOf(
@@ -114,7 +111,7 @@ function troubleOf(
   const isOnNodes = kind === 'task' || kind === 'worker' || kind === 'command'
   if (isOnNodes && nodes.length === 0) return 'no node is alive'
   // Fronts try servers that are out when they have no others.
-  if (servedOf(presentOf(route.traffic)) > 0) return undefined
+  if (servedOf(route, fronts) > 0) return undefined
   if (outBackends.has(route.backend)) return ALL_OUT
   const mayServe = nodes.some(({ id }) => {
     const status = statuses.find((each) => each.id === id)
@@ -125,8 +122,20 @@ function troubleOf(
   return command === undefined || mayServe ? undefined : 'no copy is ready'
 }
 
-function servedOf({ requests, errors, gaveUp }: Present): number {
-  return Math.max(0, requests - errors - gaveUp)
+/** A running front of 0.9.0 does not report it. */
+function responds({ row }: PageRoute, fronts: PageData['fronts']): boolean {
+  return fronts.some(({ status }) => status.traffic?.[row]?.responds)
+}
+
+/** Clients that leave are no evidence, whether they give up or not. */
+function servedOf(route: PageRoute, fronts: PageData['fronts']): number {
+  const isSilent = fronts.every(({ status }) => status.traffic) && !responds(route, fronts)
+  const present = presentOf(route.traffic)
+  return isSilent ? 0 : Math.max(0, present.requests - failedOf(present))
+}
+
+function failedOf({ errors, gaveUp }: Present): number {
+  return errors + gaveUp
 }
 
 function isOwnAnswer({ kind }: PageRoute): boolean {

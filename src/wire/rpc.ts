@@ -473,6 +473,8 @@ export interface RouteTraffic {
   readonly errorsPerSecond: number
   readonly gaveUpPerSecond: number
   readonly inFlight: number
+  /** A response has begun or ended in that time. */
+  readonly responds: boolean
   /** Most of its latest requests have failed, or their clients have given up waiting. With neither: none has been answered. */
   readonly failing?: {
     readonly requests: number

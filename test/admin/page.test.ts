@@ -157,6 +157,13 @@ t.test('says that the site serves only if it has answered', async (t) => {
     'hot: The site is down. /a: all servers are out',
   )
   t.match(says([frontOf('f1', good, { state: 'out' })]), 'good', 'a server that is out may serve')
+  const saysOf = (its: TrafficSeries, responds: boolean): string => {
+    const rates = { requestsPerSecond: 0, errorsPerSecond: 0, gaveUpPerSecond: 0, inFlight: 1 }
+    const status = statusOf('f1', { traffic: { '/a': { ...rates, responds } } })
+    return says([{ ...frontOf('f1', its), status }])
+  }
+  t.match(saysOf(good, false), /^: No recent response/)
+  t.match(saysOf(IDLE, true), 'good: The site serves', 'streams have begun')
   t.match(says([], { members: [memberOf('f1')] }), 'warm: It is not known')
   t.match(says([], { members: [memberOf('f1', 'unreachable')] }), 'hot: No front answers')
   const members = [memberOf('f1'), memberOf('n1')]

@@ -29,16 +29,18 @@ function newHistory() {
       history.read()
     }
   }
-  const serve = (row: string, status: number, ms: number, times: number): void => {
+  const serve = (row: string, status: number, ms: number, times: number, path = row): void => {
     const meter = meters.route(row)
     for (let i = 0; i < times; i++) {
       meter.began()
-      if (status === 499) meter.leftWaiting(ms)
-      else meter.responded(status, ms)
+      if (status === 499) meter.leftWaiting(path, ms, shards.countedMs)
+      else meter.responded(status, path, ms, shards.countedMs)
       meter.ended(status, 0, 0, ms)
     }
   }
-  return { meters, shards, history, pass, serve }
+  const failing = (): string[] =>
+    Object.entries(history.routes()).flatMap(([row, its]) => (its.failing ? row : []))
+  return { meters, shards, history, pass, serve, failing }
 }
 
 t.test('rates, errors and p99 of each interval, for 15 minutes', async (t) => {
@@ -75,7 +77,7 @@ t.test('the rate of a steady load is steady, whenever the shards report', async 
 })
 
 t.test('a route fails if most clients give up, but not if they navigate away', async (t) => {
-  const { history, pass, serve } = newHistory()
+  const { pass, serve, failing } = newHistory()
   for (const row of ['/hangs', '/search', '/mixed']) serve(row, 200, 3, 1_000)
   for (const row of ['/poll', '/mixed']) serve(row, 204, 25_000, 5)
   serve('/overloaded', 200, 7_900, 100)
@@ -84,8 +86,6 @@ t.test('a route fails if most clients give up, but not if they navigate away', a
   serve('/overloaded', 499, 7_990, 50)
   serve('/search', 499, 300, 50)
   pass(1)
-  const failing = () =>
-    Object.entries(history.routes()).flatMap(([row, its]) => (its.failing ? row : []))
   t.same(failing(), ['/hangs', '/mixed', '/overloaded'])
   serve('/hangs', 200, 3, 20)
   pass(2)
@@ -94,14 +94,58 @@ t.test('a route fails if most clients give up, but not if they navigate away', a
   t.same(failing(), [])
 })
 
+t.test('long polls that only their clients end are no failure', async (t) => {
+  const { pass, serve, failing } = newHistory()
+  serve('/event', 200, 3_000, 1)
+  for (const row of ['/site', '/hangs']) serve(row, 200, 3, 1_000)
+  pass(3)
+  serve('/site', 200, 3, 1)
+  pass(3)
+  for (let round = 0; round < 200; round++) {
+    for (const row of ['/silent', '/site']) serve(row, 499, 25_000, 20, `/poll/${round}`)
+    serve('/event', 499, 25_000, 20)
+    serve('/hangs', 499, 30_000, 20)
+    serve('/silent', 499, 5_000, 30, '/poll/1')
+    pass(1)
+    if (round % 50 === 0) t.same(failing(), ['/hangs'])
+    pass(4)
+  }
+})
+
+t.test('the polls of a site do not hide that its pages hang', async (t) => {
+  const { pass, serve, failing } = newHistory()
+  serve('/*', 200, 3, 100, '/')
+  serve('/*', 200, 25_000, 100, '/socket.io/')
+  pass(3)
+  serve('/*', 499, 8_000, 50, '/socket.io/')
+  pass(1)
+  t.same(failing(), [])
+  serve('/*', 499, 8_000, 60, '/')
+  pass(1)
+  t.same(failing(), ['/*'])
+})
+
+t.test('a route fails if it stops answering clients with a short time limit', async (t) => {
+  const { history, pass, serve, failing } = newHistory()
+  for (let i = 0; i < 5; i++) {
+    for (const row of ['/hangs', '/search']) serve(row, 499, 500, 50)
+    serve('/search', 200, 600, 1)
+    pass(1)
+  }
+  t.same(failing(), ['/hangs'])
+  t.match(history.routes(), { '/hangs': { responds: false }, '/search': { responds: true } })
+})
+
 t.test('a quick route fails when requests pile up, before any client gives up', async (t) => {
   const { meters, history, pass, serve } = newHistory()
-  serve('/quick', 200, 3, 100)
+  for (const row of ['/quick', '/streams']) serve(row, 200, 3, 100)
   serve('/poll', 200, 25_000, 100)
   serve('/socket', 101, 3, 100)
   pass(3)
-  for (const row of ['/quick', '/poll', '/socket', '/new'])
+  for (const row of ['/quick', '/poll', '/socket', '/new', '/streams'])
     for (let i = 0; i < 20; i++) meters.route(row).began()
+  meters.route('/streams').responded(200, '/', 3, 0)
+  serve('/quick', 499, 300, 1)
   pass(1)
   const failing = Object.entries(history.routes()).filter(([, its]) => its.failing)
   t.match(failing, [['/quick', { failing: { requests: 20, errors: 0, gaveUp: 0 } }]])

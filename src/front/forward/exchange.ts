@@ -460,9 +460,14 @@ export class Exchange implements AttemptHandler, FileHandler, StepExchange, Body
     if (instead !== undefined) return false
     this.#filter = steps.body?.(response, head, isBodiless ? undefined : this)
     this.#status = status
-    if (this.#halfClosedMs === undefined) steps.meter?.responded(status, this.ageMs)
+    if (this.#halfClosedMs === undefined) this.#countResponse(status)
     this.#client.writer.begin(head, response, isBodiless)
     return true
+  }
+
+  #countResponse(status: number): void {
+    const nowMs = cachedNowMs()
+    this.#steps.meter?.responded(status, this.head.path, nowMs - this.#startedMs, nowMs)
   }
 
   /** Only for requests without a body. */
@@ -534,6 +539,7 @@ export class Exchange implements AttemptHandler, FileHandler, StepExchange, Body
   tunnel(response: ParsedResponse, link: UpstreamLink, { meter }: Target): void {
     this.#edit(response)
     const { status } = response
+    this.#countResponse(status)
     this.#tunnelEnd = link.stream
     const tunnel = this.#client.tunnel(response, link, (bytesIn, bytesOut) => {
       meter?.attemptEnded()
@@ -606,9 +612,10 @@ export class Exchange implements AttemptHandler, FileHandler, StepExchange, Body
 
   clientClosed(): void {
     if (this.#isOver) return
-    // A client that cancels its upload has not waited.
-    const waitedMs = this.#client.body.ended ? (this.#halfClosedMs ?? this.ageMs) : 0
-    if (this.#status === 0 && this.#steps.meter?.leftWaiting(waitedMs) === true)
+    const { meter } = this.#steps
+    const waitedMs = this.#client.body.ended ? (this.#halfClosedMs ?? this.ageMs) : undefined
+    const leftMs = this.#startedMs + (waitedMs ?? 0)
+    if (this.#status === 0 && meter?.leftWaiting(this.head.path, waitedMs, leftMs) === true)
       this.#attempt?.target.meter?.gaveUp()
     this.#stop()
     this.#close(499)
@@ -708,6 +715,7 @@ export class Exchange implements AttemptHandler, FileHandler, StepExchange, Body
   }
 
   #take(take: Extract<Plan, { kind: 'take' }>['take']): void {
+    this.#countResponse(101)
     this.#close(101)
     this.#client.take(take)
   }

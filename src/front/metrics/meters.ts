@@ -17,14 +17,7 @@ import {
   TARGETS,
   type Traffic,
 } from './metrics.ts'
-
-/** A client that leaves sooner has navigated away. One whose time limit is a second has given up. */
-const PATIENT_MS = 900
-/** Late responses are counted by the time until their head, in steps up to about a minute. */
-const LATE_STEP_MS = 250
-const LATE_STEPS = 256
-/** A wait is usual for a route, as for long polls, if this share of its responses comes even later. */
-const USUAL_SHARE = 0.1
+import { UsualWaits } from './usual-waits.ts'
 
 /** With many targets and shards, each has fewer samples in a round, so that the effort of the main thread stays small. */
 const SAMPLES_IN_ALL = 1_000
@@ -47,8 +40,7 @@ export function countRequest(stats: ShardStats, kind: RouteKind, status: number,
 
 export class RouteMeter {
   readonly values = new Float64Array(ROUTES.length)
-  /** Undefined: no response has been late. */
-  #late: Float64Array | undefined
+  readonly #waits = new UsualWaits()
 
   /** A request has matched the route. */
   began(): void {
@@ -78,22 +70,17 @@ export class RouteMeter {
     observe(this.values, ROUTE.queueTime, ms)
   }
 
-  /** A response begins, `ms` after its request. */
-  responded(status: number, ms: number): void {
-    if (ms < PATIENT_MS || status >= 500) return
-    this.#late ??= new Float64Array(LATE_STEPS)
-    this.#late[lateStepOf(ms)]! += 1
+  /** A response or a tunnel begins, `ms` after its request. */
+  responded(status: number, path: string, ms: number, nowMs: number): void {
+    this.values[ROUTE.begun]! += 1
+    if (status < 500) this.#waits.responded(path, ms, nowMs)
   }
 
-  /** The client has left before the response began. Returns whether it has given up. */
-  leftWaiting(waitedMs: number): boolean {
-    const { values } = this
-    values[ROUTE.leftWaiting]! += 1
-    if (waitedMs < PATIENT_MS) return false
-    const later = this.#late?.subarray(lateStepOf(waitedMs) + 1).reduce((a, b) => a + b, 0) ?? 0
-    const answered = values[ROUTE['2xx']]! + values[ROUTE['3xx']]! + values[ROUTE['4xx']]!
-    if (later > USUAL_SHARE * answered) return false
-    values[ROUTE.gaveUp]! += 1
+  /** The client has left before the response began. Returns whether it has given up. `waitedMs`: undefined if it was still sending. */
+  leftWaiting(path: string, waitedMs: number | undefined, nowMs: number): boolean {
+    this.values[ROUTE.leftWaiting]! += 1
+    if (waitedMs === undefined || !this.#waits.left(path, waitedMs, nowMs)) return false
+    this.values[ROUTE.gaveUp]! += 1
     return true
   }
 
@@ -240,10 +227,6 @@ export class Meters {
       targets: rowsOf(this.#targets, TARGETS.length),
     }
   }
-}
-
-function lateStepOf(ms: number): number {
-  return Math.min(LATE_STEPS - 1, Math.trunc(ms / LATE_STEP_MS))
 }
 
 /** `first`: index of the field for 1xx. */

@@ -248,13 +248,18 @@ export const ROUTES = rowKind(
       'queued',
     ),
     counter(
+      'aries_front_route_responses_begun_total',
+      'Responses and tunnels that a target has begun. The other metrics count them at their end.',
+      'begun',
+    ),
+    counter(
       'aries_front_route_left_waiting_total',
       'Requests whose client left before the head of the response.',
       'leftWaiting',
     ),
     counter(
       'aries_front_route_gave_up_total',
-      'Those of them whose client gave up waiting: it waited for about a second or more, and for longer than nine in ten responses of the route take.',
+      'Those of them whose client gave up waiting, and has neither navigated away nor ended a long poll.',
       'gaveUp',
     ),
     counter(

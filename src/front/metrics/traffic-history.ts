@@ -29,6 +29,7 @@ const SLOW_MS = 1_000
  */
 const LATEST_REQUESTS_MIN = 100
 const ALL = ''
+const RESPONSES = [ROUTE.begun, ROUTE['2xx'], ROUTE['3xx'], ROUTE['4xx'], ROUTE['5xx']]
 
 type Rows = ReadonlyMap<string, Float64Array>
 
@@ -98,14 +99,16 @@ export class TrafficHistory {
   /** By row. Idle routes are left out. */
   routes(): Record<string, RouteTraffic> {
     const present = this.#present
+    const start = this.#readingBefore(PRESENT_READINGS)
     const entries = [...present.sum.routes].flatMap(([name, row]) => {
       const [requestsPerSecond, errorsPerSecond, gaveUpPerSecond] = present.routes.get(name) ?? IDLE
       const [inFlight, failing] = [
         row[ROUTE.inFlight]!,
-        this.#stalled(name, row) ?? this.#failing(name, row),
+        this.#failing(name, row) ?? this.#stalled(name, row),
       ]
       if (requestsPerSecond + inFlight === 0 && !failing) return []
-      const rates = { requestsPerSecond, errorsPerSecond, gaveUpPerSecond, inFlight }
+      const responds = hasResponded(row, start.sum.routes.get(name))
+      const rates = { requestsPerSecond, errorsPerSecond, gaveUpPerSecond, inFlight, responds }
       return [[name, { ...rates, ...(failing && { failing }) }] as const]
     })
     return Object.fromEntries(entries)
@@ -172,7 +175,7 @@ export class TrafficHistory {
     const start = this.#readingBefore(PRESENT_READINGS)
     const before = start.sum.routes.get(name)
     const waiting = row[ROUTE.inFlight]! - (before?.[ROUTE.inFlight] ?? 0)
-    if (before === undefined || waiting < JUDGED_MIN || this.#present.routes.has(name)) return
+    if (before === undefined || waiting < JUDGED_MIN || hasResponded(row, before)) return
     const medianMs = quantile(histogramOf(before, ROUTE.duration).counts, 0.5)
     if (medianMs === 0 || medianMs > SLOW_MS) return
     const withinMs = Math.round(this.#present.countedMs - start.countedMs)
@@ -226,6 +229,11 @@ function gained(row: Float64Array, before: Float64Array | undefined): Float64Arr
   const gains = row.slice()
   for (let i = 0; i < gains.length; i++) gains[i] = Math.max(0, gains[i]! - before[i]!)
   return gains
+}
+
+/** A stream or a tunnel counts when it begins. What the front answers itself only ends. */
+function hasResponded(row: Float64Array, before: Float64Array | undefined): boolean {
+  return RESPONSES.some((field) => row[field]! !== (before?.[field] ?? 0))
 }
 
 function seriesOf(points: readonly Point[]): TrafficSeries {

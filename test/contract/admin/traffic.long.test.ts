@@ -11,6 +11,8 @@ import { until } from '../../helpers/until.ts'
 const waiting: ServerResponse[] = []
 const server = await serve(t, (request, response) => {
   if (request.url!.startsWith('/orders')) response.end()
+  else if (request.url === '/site/') response.end()
+  else if (request.url === '/site/events') response.flushHeaders()
   else waiting.push(response)
 })
 const upstreams = [server.url]
@@ -18,7 +20,7 @@ const front = await startFront(t, {
   routes: [
     { path: '/orders', methods: ['GET'], upstreams },
     { path: '/orders', methods: ['POST'], upstreams },
-    ...['/hangs', '/poll', '/search'].map((path) => ({ path, upstreams })),
+    ...['/hangs', '/poll', '/search', '/silent', '/site/*'].map((path) => ({ path, upstreams })),
   ],
 })
 const status = async () => (await aries(['status', '--admin', front.admin])).stdout
@@ -58,6 +60,16 @@ await t.test('long polls and users who navigate away raise no alarm', async (t) 
   waiting[0]!.end()
   await poll
   await leave('/poll', 1_000)
+  t.equal((await front.metrics())('aries_front_route_gave_up_total'), 0)
+  t.notMatch(await status(), 'WARNINGS')
+})
+
+await t.test('neither do polls that only their clients end, nor event streams', async (t) => {
+  await front.ask('/site/')
+  await leave('/silent', 15_000)
+  for (let i = 0; i < 12; i++)
+    (await dial(t, front.port)).write('GET /site/events HTTP/1.1\r\nHost: a\r\n\r\n')
+  await front.counts({ 'aries_front_route_requests_in_flight{route="/site/*"}': 12 })
   t.equal((await front.metrics())('aries_front_route_gave_up_total'), 0)
   t.notMatch(await status(), 'WARNINGS')
 })
