@@ -62,7 +62,9 @@ export async function ps(options: PsOptions): Promise<void> {
     const columns = COPY_COLUMNS.map((each) => ({ ...each, title: each.title.toUpperCase() }))
     print(table(columns, copies) + (workers.length > 0 ? '\n' : ''))
   }
-  const differ = new Set(workers.map(({ generation }) => generation)).size > 1
+  // Each node counts its generations from its own start.
+  const generations = new Map(workers.map(({ node, generation }) => [node, generation]))
+  const differ = workers.some(({ node, generation }) => generation !== generations.get(node))
   const noteOf = (worker: WorkerInfo): string =>
     [...(differ ? [`generation ${worker.generation}`] : []), ...workerNotes(worker)].join('; ')
   if (workers.length > 0)

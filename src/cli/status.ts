@@ -143,10 +143,6 @@ function membersTable(
   members: readonly ClusterMember[],
   statuses: readonly NodeStatusInfo[],
 ): string {
-  const generations = statuses.flatMap(({ processes }) =>
-    processes.flatMap(({ role, generation }) => (role === 'relay' ? [] : generation)),
-  )
-  const differ = new Set(generations).size > 1
   const isLocal = statuses.every(({ links = 'local' }) => links === 'local')
   const hasCertificates = statuses.some((each) => each.certificateUntilMs !== undefined)
   /** '-' for members that did not answer. */
@@ -167,12 +163,15 @@ function membersTable(
     { title: 'UP', cell: known(({ uptimeMs }) => age(uptimeMs)) },
     ...(isLocal ? [] : [{ title: 'LINKS', cell: known(({ links = 'plain' }) => links) }]),
     ...(hasCertificates ? [{ title: 'CERTIFICATE', cell: known(expiryText) }] : []),
-    { title: 'PROCESSES', cell: known((own) => processesOf(own, differ)) },
+    { title: 'PROCESSES', cell: known(processesOf) },
   ]
   return table(columns, members.toSorted(byRoleAndId))
 }
 
-function processesOf(member: NodeStatusInfo, withGeneration: boolean): string {
+function processesOf(member: NodeStatusInfo): string {
+  // Each node counts its generations from its own start.
+  const withCode = member.processes.filter(({ role }) => role !== 'relay')
+  const withGeneration = new Set(withCode.map(({ generation }) => generation)).size > 1
   const by = member.sockets === 'io_uring' ? ' with io_uring' : ''
   const own = `${member.role} ${member.pid}${by}`
   const children = member.processes.map(({ role, pid, port, restarts, generation, finishing }) => {
