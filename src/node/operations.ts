@@ -17,6 +17,7 @@ import { jobId, jobSpec, signalOf } from '../wire/job.ts'
 import {
   COMPARE,
   CONTAINS_MAX,
+  type Figures,
   firstOf,
   isAfter,
   WORKERS_LIMIT_MAX,
@@ -214,18 +215,27 @@ function openWorkers(deps: CallDeps, query: WorkersQuery): WorkerInfo[] {
     )
   }
   const part = contains === undefined ? '' : String(contains).toLowerCase()
-  return firstOf(matching(deps, after && workerId(after), part), limit, COMPARE[order])
+  const first = firstOf(
+    matching(deps, after && workerId(after), part, order),
+    limit,
+    COMPARE[order],
+  )
+  return first.map((id) => workerInfo(deps, deps.open.get(id)!))
 }
 
+/** An open page asks each second, so nothing is copied for the workers that it does not show. */
 function* matching(
   deps: CallDeps,
   after: WorkerId | undefined,
   part: string,
-): Iterable<WorkerInfo> {
-  for (const entry of deps.open.all()) {
-    if (part !== '' && !isFound(entry.id, part)) continue
-    const worker = workerInfo(deps, entry)
-    if (!after || isAfter(worker, after)) yield worker
+  order: WorkersQuery['order'],
+): Iterable<Figures> {
+  for (const [name, { id, host }] of deps.open.byName) {
+    if (part !== '' && !isFound(id, part)) continue
+    // The age in a report is that at its time.
+    const known = order === 'age' ? host.workers.get(name) : host.workers.reported(name)
+    const figures = known ?? { ...JUST_OPENED, ...id }
+    if (!after || isAfter(figures, after)) yield figures
   }
 }
 

@@ -15,7 +15,8 @@ import type { RunInfo, RunOrder } from './runs.ts'
 import type { Aborted, ClassEvidence } from './slow-turns.ts'
 import type { NodeReport, TrialOrder } from './trial.ts'
 
-type Figures = Omit<WorkerInfo, 'node'>
+/** What workers are sorted by. */
+export type Figures = Omit<WorkerInfo, 'node' | 'generation' | 'memoryBytes' | 'epoch'>
 type Compare = (a: Figures, b: Figures) => number
 
 /**
@@ -64,9 +65,12 @@ export function firstOf<T>(
   compare: (a: T, b: T) => number,
 ): T[] {
   let kept: T[] = []
+  let last: T | undefined
   for (const item of items) {
-    kept.push(item)
-    if (kept.length >= 2 * count) kept = kept.sort(compare).slice(0, count)
+    if (last !== undefined && compare(item, last) >= 0) continue
+    if (kept.push(item) < 2 * count) continue
+    kept = kept.sort(compare).slice(0, count)
+    last = kept.at(-1)
   }
   return kept.sort(compare).slice(0, count)
 }

@@ -40,6 +40,10 @@ export class OpenWorkers {
     return this.#classes
   }
 
+  get byName(): ReadonlyMap<string, OpenEntry> {
+    return this.#open
+  }
+
   all(): IterableIterator<OpenEntry> {
     return this.#open.values()
   }

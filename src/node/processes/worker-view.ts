@@ -119,6 +119,11 @@ export class WorkerView {
     return sum
   }
 
+  /** As the host has last sent them. Much cheaper than `get`. */
+  reported(name: string): WorkerFigures | undefined {
+    return this.#reports.get(name)?.figures
+  }
+
   get(name: string): KnownWorker | undefined {
     const report = this.#reports.get(name)
     if (!report) return undefined
