@@ -14,7 +14,7 @@ export async function seenInBrowser(t: Test, cluster: TestCluster): Promise<void
   }
   const { status, policy, text } = await look('/')
   t.equal(status, 200)
-  t.match(text, /<a href="\/\?worker=library%2Fpage">library\/page<\/a>/)
+  t.match(text, /<a href="\?worker=library%2Fpage"><bdi>library\/page</)
   const script = text.slice(text.indexOf('<script>') + 8, text.indexOf('</script>'))
   const hash = createHash('sha256').update(script).digest('base64')
   t.ok(policy.includes(`script-src 'sha256-${hash}'`), 'the browser runs its script, and no other')

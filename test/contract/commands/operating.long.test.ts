@@ -131,7 +131,7 @@ await t.test('tables, the page and the metrics have the copies', async (t) => {
   t.match(status, /^\/\* .* command +web$/m)
   t.match((await fleet.aries('upstreams')).stdout, /^command:rpc +f1 +in .* 2 copies$/m)
   const page = await get(shop.admins['f1']!, '/')
-  t.match(page, /Copies of commands.*>rpc<.*>ready<.*>command web</s)
+  t.match(page, />command web<.*<h2>Processes .*>rpc<.*>ready</s)
   const metrics = await get(shop.admins['n2']!, '/metrics')
   t.match(metrics, /^aries_node_copies_ready\{.*command="rpc".*\} 2$/m)
   t.match(metrics, /^aries_node_copy_restarts_total\{.*command="rpc".*\} 0$/m)

@@ -30,7 +30,7 @@ await t.test('nodes show the requests of their copies', async (t) => {
   const stop = shop.post()
   const hasRates = async (): Promise<boolean> => {
     const page = await get(shop.admins['f1']!, '/')
-    return page.match(/\b[1-9]\d* requests\/s, \d+ connections?, up/g)?.length === 2
+    return page.match(/>(?!0\.0)[\d.]+ requests\/s, \d+ connections?, cost/g)?.length === 2
   }
   await until('the page has a rate for each node', hasRates, PATIENCE_MS)
   await stop()

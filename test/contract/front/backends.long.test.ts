@@ -272,7 +272,7 @@ t.test('TCP connections wait for the capacity of a server, and operators see the
   )
   t.match(
     (await ask(`http://${front.admin}`, '/')).text.replace(/<[^>]+>/g, ' '),
-    /raw +3 +tcp:\S+ +in /,
+    /tcp:\S+ +raw \(3 queued\) +in service/,
   )
   first[0].socket.resetAndDestroy()
   t.strictSame(await waiting, ['a', 'a', 'a'])
