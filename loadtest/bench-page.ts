@@ -14,17 +14,21 @@ const ROUTES = 200
 /** The promise, in percent of a core. */
 const COST_MAX = 5
 const CLIENTS = 32
+/** Turns with and without a page alternate, so that a slow phase of the machine affects both. */
+const TURN_MS = 4_000
+const FULL_CHART = 'in the last 15 minutes</title>'
+const FILL_MS = 100_000
 const PASSWORD = 'look: but only look'
 
 interface Options extends RunOptions {
   readonly workers: number
   readonly seconds: number
-  readonly historySeconds: number
 }
 
 /** In percent of a core. */
 interface Row {
   readonly member: string
+  readonly workers: number
   readonly closed: number
   readonly open: number
   readonly cost: number
@@ -38,7 +42,7 @@ const COLUMNS: readonly Column<Row>[] = [
   { key: 'closed', title: '% without', digits: 1, spread: true },
   { key: 'open', title: '% with', digits: 1, spread: true },
   { key: 'cost', title: '% for the page', digits: 1, spread: true },
-  { key: 'othersCost', title: '% at each other member', digits: 1, spread: true },
+  { key: 'othersCost', title: '% at another member, at most', digits: 1, spread: true },
   { key: 'pageKb', title: 'page kB' },
   { key: 'periodS', title: 'every s' },
 ]
@@ -53,80 +57,99 @@ async function read(url: string, method = 'GET'): Promise<string> {
   return text
 }
 
-async function measure(cluster: TestCluster, member: string, seconds: number): Promise<Row> {
-  const url = member === 'f1' ? `http://${cluster.adminAddress}` : cluster.adminUrl(member)
-  const own = cluster.pid(member)
-  const others = membersOf(cluster).filter((pid) => pid !== own)
+async function measure(cluster: TestCluster, { seconds, workers }: Options): Promise<Row[]> {
+  const pids = membersOf(cluster)
   const used = (): number[] =>
-    [[own], others].map((pids) => {
-      const { userSeconds, kernelSeconds } = cpuOf(pids)
-      return (userSeconds + kernelSeconds) / pids.length
-    })
-  const percentsOf = async (work: () => Promise<unknown>): Promise<number[]> => {
-    const [before, startedMs] = [used(), performance.now()]
-    for (let ms = 0; ms < 1_000 * seconds; ms += periodMs)
-      await Promise.all([work(), sleep(periodMs)])
-    return used().map((now, i) => (100_000 * (now - before[i]!)) / (performance.now() - startedMs))
-  }
-  progress(`the page of ${member}`)
-  const page = await read(url)
-  if (page.includes('does not answer:')) throw new Error('the page lacks a member')
+    pids.map((pid) => cpuOf([pid])).map((cpu) => cpu.userSeconds + cpu.kernelSeconds)
+  const urls = { f1: `http://${cluster.adminAddress}`, n1: cluster.adminUrl('n1') }
+  const page = await read(urls.f1)
   // An open page fetches itself in the same way.
   const periodMs = page.length > REFRESH.largeLength ? REFRESH.largeMs : REFRESH.usualMs
-  const [open, othersOpen] = await percentsOf(() => read(url))
-  const [closed, othersClosed] = await percentsOf(async () => undefined)
-  return {
-    member,
-    closed: closed!,
-    open: open!,
-    cost: open! - closed!,
-    othersCost: othersOpen! - othersClosed!,
-    periodS: periodMs / 1_000,
-    pageKb: Buffer.byteLength(page) / 1_000,
+  const turns = [undefined, ...Object.values(urls)].map((url) => ({
+    url,
+    ms: 0,
+    seconds: pids.map(() => 0),
+  }))
+  for (let ms = 0; ms < 1_000 * seconds; ms += TURN_MS) {
+    for (const turn of turns) {
+      const [before, startedMs] = [used(), performance.now()]
+      for (let i = 0; i < TURN_MS / periodMs; i++) {
+        const [text] = await Promise.all([turn.url && read(turn.url), sleep(periodMs)])
+        if (text?.includes('does not answer:')) throw new Error('the page lacks a member')
+      }
+      turn.ms += performance.now() - startedMs
+      turn.seconds = used().map((now, i) => turn.seconds[i]! + now - before[i]!)
+    }
   }
+  const [closed, ...open] = turns.map((turn) => turn.seconds.map((s) => (100_000 * s) / turn.ms))
+  return Object.keys(urls).map((member, turn) => {
+    const own = pids.indexOf(cluster.pid(member))
+    const costs = open[turn]!.map((percent, i) => percent - closed![i]!)
+    return {
+      member: member === 'f1' ? 'a front' : 'a node',
+      workers,
+      closed: closed![own]!,
+      open: open[turn]![own]!,
+      cost: costs[own]!,
+      othersCost: Math.max(...costs.toSpliced(own, 1)),
+      periodS: periodMs / 1_000,
+      pageKb: Buffer.byteLength(page) / 1_000,
+    }
+  })
 }
 
-async function run({ workers, seconds, historySeconds, rounds }: Options): Promise<Outcome> {
+async function run(options: Options): Promise<Outcome> {
+  const { workers, rounds } = options
+  const preload = { NODE_OPTIONS: `--import=${import.meta.resolve('./hurry-history.ts')}` }
   const paths = Array.from({ length: ROUTES }, (_, i) => `/route-${i}`)
   const cluster = await TestCluster.start({
     nodes: 3,
     fronts: 3,
     routes: paths.map((path) => ({ path, respond: { body: 'ok' } })),
     ...(await enterEncrypted()),
+    env: (id) => (id.startsWith('f') ? preload : {}),
     config: {
       encryption: 'preferred',
       admin: { password: PASSWORD },
       classes: { counter: { sleepAfterMs: 0 } },
     },
   })
-  let isOver = false
-  /** Each route has requests at each front, at a changing rate, so that all charts are full. */
+  let phase: 'filling' | 'measuring' | 'over' = 'filling'
+  /** Each route has requests at each front, in each interval of the charts, and at a changing rate. */
   const keepRoutesBusy = async (front: string): Promise<void> => {
-    for (let i = 0; !isOver; i++) {
-      await Promise.all([read(front + paths[(i * 7) % ROUTES]), sleep(20 + 30 * Math.random())])
+    for (let i = 0; phase !== 'over';) {
+      const batch = Array.from({ length: phase === 'filling' ? 7 : 1 }, () => paths[i++ % ROUTES]!)
+      await Promise.all([
+        ...batch.map((path) => read(front + path)),
+        sleep(20 + 30 * Math.random()),
+      ])
     }
   }
   const load = Promise.all(cluster.urls.map(keepRoutesBusy))
   try {
-    const history = sleep(1_000 * historySeconds)
-    progress(`opening ${workers} workers`)
     let next = 0
     const openWorkers = async (): Promise<void> => {
-      while (next < workers) await read(`${cluster.url}/counter/${next++}`, 'POST')
+      while (next < workers) {
+        if (next % 2_000 === 0) progress(`${next} workers after ${process.uptime().toFixed(0)} s`)
+        await read(`${cluster.url}/counter/${next++}`, 'POST')
+      }
     }
     await Promise.all(Array.from({ length: CLIENTS }, openWorkers))
-    await until('the page has them', async () =>
-      (await read(`http://${cluster.adminAddress}`)).includes(`${workers} open`),
-    )
-    await history
-    const rows = await inRounds(rounds, async () => [
-      await measure(cluster, 'f1', seconds),
-      await measure(cluster, 'n1', seconds),
-    ])
+    progress('filling the charts')
+    const isReady = async (): Promise<boolean> => {
+      const [page] = await Promise.all([read(`http://${cluster.adminAddress}`), sleep(2_000)])
+      return page.includes(`${workers} open`) && page.includes(FULL_CHART)
+    }
+    await until('the page has all workers, and full charts', isReady, FILL_MS)
+    phase = 'measuring'
+    // The hurried readings end.
+    await sleep(10_000)
+    progress('measuring')
+    const rows = await inRounds(rounds, () => measure(cluster, options))
     return {
       rows,
       paragraphs: [
-        `three fronts and three nodes with encrypted links, ${workers} open workers, ${ROUTES} routes; CPU time of the member's process, in % of a core`,
+        `three fronts and three nodes with encrypted links, ${workers} open workers, ${ROUTES} routes with full charts; CPU time of the member's process, in % of a core`,
         formatTable(rows, COLUMNS),
       ],
       faults: rows.flatMap(({ member, cost }) =>
@@ -134,23 +157,15 @@ async function run({ workers, seconds, historySeconds, rounds }: Options): Promi
       ),
     }
   } finally {
-    isOver = true
+    phase = 'over'
     await load.finally(() => cluster.stop())
   }
 }
 
 await runBenchmark<Options>({
-  options: [
-    countOption('--workers <n>', 'how many are open', 10_000),
-    secondsOption(60),
-    countOption(
-      '--history-seconds <n>',
-      'the traffic before the measurement; the charts hold 900',
-      900,
-    ),
-  ],
+  options: [countOption('--workers <n>', 'how many are open', 10_000), secondsOption(36)],
   rounds: 1,
-  quick: { seconds: 10, historySeconds: 15 },
+  quick: { seconds: 8, workers: 1_000 },
   help: 'Needs the right to make a network namespace.',
   run,
 })
