@@ -53,6 +53,20 @@ t.test('status asks the other fronts themselves, and shows links and each note o
   t.match(stdout, /\nWARNINGS\n {2}f1: the store cannot be reached\n$/)
 })
 
+t.test('generations are compared within a node, because each counts its own', async (t) => {
+  const n1 = STATUS[1]!
+  const processes = n1.processes.map((each) => ({ ...each, generation: 2 }))
+  const workers = [WORKERS[0]!, { ...WORKERS[1]!, generation: 2 }]
+  const answers = {
+    'GET /api/status': [n1, { ...n1, id: 'n2', processes }],
+    'GET /api/workers': workers,
+  }
+  for (const command of ['status', 'ps'])
+    t.match((await shown(t, answers, command)).stdout, /^(?!.*generation).*n2/s)
+  const deploying = { 'GET /api/status': [{ ...n1, processes: [n1.processes[0], processes[1]] }] }
+  t.match((await shown(t, deploying, 'status')).stdout, /generation 1, host .*generation 2/)
+})
+
 t.test('nodes shows loads and costs', async (t) => {
   const lines = (await shown(t, {}, 'nodes')).stdout.split('\n')
   t.match(lines[0], /^MEMBER +ROLE +STATE +ADMIN +INCARNATION +SPEED +CPU +MEMORY/)
