@@ -18,6 +18,11 @@ import type { TrafficSeries } from './traffic-info.ts'
 const STATE_BYTES_MAX = 1_048_576
 /** A little more than members get for their status. */
 const PART_TIMEOUT_MS = 2_200
+/** To list the schedules, a node loads the states of their workers from the store, which may be megabytes. */
+export const SCHEDULES_KEPT_MS = 10_000
+
+/** By configuration. */
+const keptSchedules = new WeakMap<object, Promise<PageData['schedules']>>()
 
 /** A text in place of a part says why that part is missing. */
 export interface PageData {
@@ -74,7 +79,7 @@ export async function gatherPage(view: ClusterView, request: PageRequest): Promi
     view.status(),
     askFronts(otherFronts, request.terms),
     hasWorkers ? view.ask('workers', query) : undefined,
-    Object.keys(config.schedules).length > 0 ? orWhyNot(() => view.ask('schedules', {})) : [],
+    schedulesOf(view),
     name === null ? undefined : orWhyNot(() => view.worker(parseWorkerId(name))),
     name === null || !canReadState
       ? undefined
@@ -117,6 +122,17 @@ export async function gatherPage(view: ClusterView, request: PageRequest): Promi
     worker,
     state,
   }
+}
+
+async function schedulesOf(view: ClusterView): Promise<PageData['schedules']> {
+  const { config } = view
+  // The triggers of a Cloudflare project are only in its classes.
+  const ofClasses = config.classes.values().some(({ schedules = [] }) => schedules.length > 0)
+  if (!ofClasses && Object.keys(config.schedules).length === 0) return []
+  return keptSchedules.getOrInsertComputed(config, () => {
+    setTimeout(() => keptSchedules.delete(config), SCHEDULES_KEPT_MS).unref()
+    return orWhyNot(() => view.ask('schedules', {}))
+  })
 }
 
 export function trafficOf(

@@ -1,7 +1,7 @@
 /** The cluster as a web page, the most urgent things first. It is read-only, so that read access to the admin port is enough for it. */
 import { COPY_COLUMNS, type CopyRow, copyRows } from './copy-rows.ts'
 import { card, columnTable, type Html, html, long, prose, right, table } from './html.ts'
-import { type PageData, trafficOf } from './page-data.ts'
+import { type PageData, SCHEDULES_KEPT_MS, trafficOf } from './page-data.ts'
 import { documentOf } from './page-document.ts'
 import { certificateTable, listenerTable } from './page-listeners.ts'
 import {
@@ -173,7 +173,11 @@ function scheduleTable({ schedules }: PageData): Html | undefined {
   )
   const isWrong = (each: Schedule): boolean =>
     'runs' in each ? ['failed', 'lost'].includes(lastOf(each)?.outcome ?? '') : each.attempts > 0
-  return card('Schedules', columnTable(columns, schedules, isWrong))
+  return card(
+    'Schedules',
+    columnTable(columns, schedules, isWrong),
+    `read every ${age(SCHEDULES_KEPT_MS)}`,
+  )
 }
 
 function changeTable({ history = [] }: PageData): Html | undefined {

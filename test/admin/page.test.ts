@@ -1,7 +1,8 @@
 import t from 'tap'
 import type { ClusterMember, FrontInfo } from '../../src/admin/api.ts'
+import type { ClusterView } from '../../src/admin/cluster-view.ts'
 import { renderPage } from '../../src/admin/page.ts'
-import { type PageData, type PageRoute, trafficOf } from '../../src/admin/page-data.ts'
+import { gatherPage, type PageData, type PageRoute, trafficOf } from '../../src/admin/page-data.ts'
 import { verdictOf } from '../../src/admin/page-verdict.ts'
 import type { TrafficSeries } from '../../src/admin/traffic-info.ts'
 import type { UpstreamInfo } from '../../src/admin/upstream-info.ts'
@@ -170,4 +171,26 @@ t.test('says that the site serves only if it has answered', async (t) => {
   const route = { kind: 'command', command: 'web' } as const
   t.match(says([frontOf('f1')], { members, route, statuses: [statusOf('n1')] }), 'no copy is ready')
   t.notMatch(says([frontOf('f1')], { members, route }), 'no copy', 'the node has not answered')
+})
+
+t.test('shows the schedules of an imported project, and reads them seldom', async (t) => {
+  const schedule = {
+    name: 'nightly',
+    class: 'app',
+    key: 'a',
+    rule: '0 3 * * *',
+    nextMs: 0,
+    attempts: 0,
+  }
+  const asked: string[] = []
+  const view = {
+    selfId: 'f1',
+    config: { schedules: {}, routes: [], classes: new Map([['app', { schedules: [schedule] }]]) },
+    cluster: () => dataOf([]).cluster,
+    status: async () => [],
+    ask: async (name: string) => (asked.push(name) && name === 'schedules' ? [schedule] : []),
+  } as unknown as ClusterView
+  const request = { worker: null, query: dataOf([]).query, terms: { keys: [] } } as never
+  for (let i = 0; i < 3; i++) t.match(textOf(await gatherPage(view, request)), 'nightly')
+  t.same(asked, ['workers', 'schedules', 'workers', 'workers'])
 })
