@@ -57,6 +57,13 @@ LAST='a b'
   t.match(read(`${text}URL=http://own\n`).remarks[0], /^warning: JSON is read as dotenv reads it/)
 })
 
+t.test('values from Heroku keep their carriage returns, and end with their line', async (t) => {
+  const text = `PEM="one\r\\ntwo"\nFOLDER='C:\\\\'\nCOLOR='#fff'\n`
+  const values = { PEM: 'one\r\ntwo', FOLDER: 'C:\\', COLOR: '#fff' }
+  t.same(read(text).values, values)
+  t.same(read(Buffer.from(`\ufeff${text.replaceAll('\n', '\r\n')}`, 'utf16le')).values, values)
+})
+
 t.test('a reference to another variable stays, with a warning', async (t) => {
   t.match(read(`A=\${B}/c`), { values: { A: `\${B}/c` }, remarks: [/^warning: A has/] })
 })

@@ -1,4 +1,5 @@
 /** Reads a `.env` file, or the output of `heroku config -s`. A line that dotenv would skip or cut is an error. No message has a value. */
+import { legacyHookDecode } from '@exodus/bytes/encoding-lite.js'
 import { parse } from 'dotenv'
 import { AriesError } from '../../base/errors.ts'
 import { decodeText, isGarbled } from '../../base/text.ts'
@@ -13,40 +14,41 @@ const ENTRY = new RegExp(
 )
 /** Heroku writes a value bare, in single quotes, or in double quotes if it has a single quote or a line break. */
 const OF_HEROKU =
-  /^\w+=(?:([^\s"#!$&'()*,:;<=>?@[\\\]^`{|}]*)|'((?:[^'\\\n]|\\\\)*)'|"(?=.*(?:'|\\n))((?:[^"\\$`!\n]|\\["\\$`!n])*)")\n?$/
+  /^(\w+)=(?:([^\s"#!$&'()*,:;<=>?@[\\\]^`{|}]*)|'((?:[^'\\]|\\\\)*)'|"(?=.*(?:'|\\n))((?:[^"\\$`!]|\\["\\$`!n])*)")$/s
+/** dotenv keeps the backslash of all escapes but that of a line break. */
+const ESCAPE = /\\[^n]/
 
-interface Entry {
-  readonly name: string
-  readonly value: string
-  /** Undefined: Heroku has not written the line. */
-  readonly ofHeroku: string | undefined
+interface Variables {
+  readonly values: Map<string, string>
+  readonly remarks: string[]
 }
 
 /** Throws `ARIES_E_USAGE`. */
-export function readEnvFile(
-  bytes: Uint8Array,
-  file: string,
-): { values: Map<string, string>; remarks: string[] } {
-  const entries = entriesOf(decodeText(bytes).replaceAll('\r\n', '\n'), file)
-  const isOfHeroku = entries.every(({ ofHeroku }) => ofHeroku !== undefined)
-  const remarks = entries.flatMap(({ name, value, ofHeroku = value }) => {
-    if (ofHeroku !== value)
-      return isOfHeroku
-        ? `${name}: its backslashes are read as the escapes of \`heroku config -s\``
-        : `warning: ${name} is read as dotenv reads it, with its backslashes; if the line is from \`heroku config -s\`, import that output by itself`
-    const refers = !isOfHeroku && /\$\{\w+/.test(value)
-    return refers ? `warning: ${name} has \`$\{…}\`, which stays as it is written` : []
-  })
-  return {
-    values: new Map(
-      entries.map(({ name, value, ofHeroku }) => [name, isOfHeroku ? ofHeroku! : value]),
-    ),
-    remarks,
-  }
+export function readEnvFile(bytes: Uint8Array, file: string): Variables {
+  // Heroku prints a carriage return of a value as it is, and `decodeText` would end the line there.
+  const text = legacyHookDecode(bytes)
+  return ofHeroku(text) ?? ofDotenv(decodeText(bytes).replaceAll('\r\n', '\n'), file)
 }
 
-function entriesOf(text: string, file: string): Entry[] {
-  const entries: Entry[] = []
+/** Undefined: Heroku has not written all lines. */
+function ofHeroku(text: string): Variables | undefined {
+  const { values, remarks }: Variables = { values: new Map(), remarks: [] }
+  for (const line of text.split(/\r?\n/).filter((each) => !/^(?:#.*)?$/.test(each))) {
+    const [, name, bare, single, double] = OF_HEROKU.exec(line) ?? []
+    if (name === undefined || isGarbled(line)) return undefined
+    const value = bare ?? single ?? double!
+    values.set(
+      name,
+      value.replace(/\\(.)/g, (_, sign: string) => (sign === 'n' ? '\n' : sign)),
+    )
+    if (ESCAPE.test(value))
+      remarks.push(`${name}: its backslashes are read as the escapes of \`heroku config -s\``)
+  }
+  return { values, remarks }
+}
+
+function ofDotenv(text: string, file: string): Variables {
+  const { values, remarks }: Variables = { values: new Map(), remarks: [] }
   let at = 0
   const refuse = (why: string): never => {
     throw new AriesError(
@@ -69,13 +71,15 @@ function entriesOf(text: string, file: string): Entry[] {
       !/\s$/.test(match[0].slice(0, match[0].indexOf('#')))
     )
       refuse(`the # in ${name} may begin a comment or belong to the value; put the value in quotes`)
-    const [, bare, single, double] = OF_HEROKU.exec(match[0]) ?? []
-    const ofHeroku =
-      bare ??
-      (single ?? double)?.replace(/\\(.)/g, (_, sign: string) => (sign === 'n' ? '\n' : sign))
     const value = Object.values(parse(match[0]))[0] ?? ''
     if (isGarbled(value)) refuse(`the value of ${name} is not UTF-8; save the file as UTF-8`)
-    entries.push({ name, value, ofHeroku })
+    values.set(name, value)
+    if (ofHeroku(match[0])?.remarks.length)
+      remarks.push(
+        `warning: ${name} is read as dotenv reads it, with its backslashes; if the line is from \`heroku config -s\`, import that output by itself`,
+      )
+    else if (/\$\{\w+/.test(value))
+      remarks.push(`warning: ${name} has \`$\{…}\`, which stays as it is written`)
   }
-  return entries
+  return { values, remarks }
 }
