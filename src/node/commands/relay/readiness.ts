@@ -109,11 +109,17 @@ async function problemOf(
     : `listens, but does not answer a request; write \`probes: false\` beside \`command\` if an open port is enough`
 }
 
-/** A busy program does not refuse connections. This one waits until it is closed, so that no second one joins the queue. */
+/** A busy program does not refuse connections. This waits until the program takes the connection, so that no second one joins the queue. */
 export function isRefusing(address: Door, signal: AbortSignal): Promise<boolean> {
   return open(address).then(
     async (socket) => {
-      await once(socket.end().resume(), 'close', { signal }).catch(() => socket.destroy())
+      socket.end().on('data', () => socket.destroy())
+      // A program need not close a connection whose client has nothing more to say.
+      do {
+        const soon = AbortSignal.timeout(CONNECT_TIMEOUT_MS)
+        await once(socket, 'close', { signal: soon }).catch(() => {})
+      } while (!socket.destroyed && !signal.aborted && (await connectionsAt(address.port)).hasQueue)
+      socket.destroy()
       return false
     },
     (error: NodeJS.ErrnoException) => error.code === 'ECONNREFUSED',
