@@ -15,11 +15,10 @@ import {
   writeSync,
 } from 'node:fs'
 import { stat } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
-import { dirname, join } from 'node:path'
+import { dirname, join, resolve } from 'node:path'
 import { AriesError, type ErrorCode } from './errors.ts'
 import { inFolder } from './file-calls.ts'
-import { hideProjectVariables } from './project-variables.ts'
+import { ownEnvironment } from './project-variables.ts'
 
 export function ensureFolder(folder: string, code: ErrorCode = 'ARIES_E_CONFIG'): void {
   try {
@@ -54,6 +53,7 @@ export function closeToOthers(path: string): void {
 
 /** Types of file systems in memory, as `statfs` returns them on Linux: tmpfs and ramfs. */
 const IN_MEMORY: ReadonlySet<number> = new Set([0x01021994, 0x858458f6])
+const USUAL_FOLDER = '/tmp'
 /** On Linux it is on a disk, also where `/tmp` is not (Filesystem Hierarchy Standard 5.15). */
 const DISK_FOLDER = '/var/tmp'
 
@@ -67,13 +67,14 @@ export function isInMemory(folder: string): boolean {
 
 /** The folder for temporary files that may be large: `TMPDIR`, or else one on a disk if the system has it. */
 export function temporaryFolder(): string {
-  using _ = hideProjectVariables()
-  const folder = tmpdir()
-  const { TMPDIR, TMP, TEMP } = process.env
-  if (TMPDIR || TMP || TEMP || !isInMemory(folder)) return folder
+  // `os.tmpdir` would follow the variables of the project.
+  const { TMPDIR, TMP, TEMP } = ownEnvironment()
+  const chosen = TMPDIR || TMP || TEMP
+  if (chosen) return resolve(chosen)
+  if (!isInMemory(USUAL_FOLDER)) return USUAL_FOLDER
   const isFit =
     existsSync(DISK_FOLDER) && !isInMemory(DISK_FOLDER) && folderProblem(DISK_FOLDER) === undefined
-  return isFit ? DISK_FOLDER : folder
+  return isFit ? DISK_FOLDER : USUAL_FOLDER
 }
 
 /** Opens a new file without a name. The system deletes it when the descriptor is closed. `ax+`: for appending. */

@@ -78,7 +78,9 @@ function write(version: string): void {
     'task.js': `export default (request) => new Response(${value('request.url')})`,
     'visits.js': `import { Worker } from 'aries'
 export default class extends Worker {
+  static schema = ['CREATE TABLE visits(at)']
   fetch(request) {
+    this.sql\`INSERT INTO visits VALUES (1)\`
     this.state.set('visits', (this.state.get('visits') ?? 0) + 1)
     return new Response(${value('request.url')})
   }
@@ -139,6 +141,7 @@ PGPASSFILE=/nowhere
 PGSSLMODE=verify-full
 PGOPTIONS='-c default_transaction_read_only=on'
 NODE_OPTIONS='--title=shop'
+TMPDIR=/nowhere
 PORT=80
 ARIES_LOG=nonsense
 PEM="it's\n\$5"
@@ -231,6 +234,26 @@ await t.test('a node that has hung during a forced change catches up', SLOW, asy
   await untilServes('third-secret')
 })
 
+await t.test(
+  'a node that was away starts with the new values, also without its store',
+  SLOW,
+  async (t) => {
+    await fleet.cutPower('n2')
+    t.match(await run('env set SECRET --force --trial 0', 'fourth-secret'), { code: 0 })
+    await fleet.cutPower('n1')
+    await postgres.halt()
+    await startB()
+    const answers = new Set<string>()
+    const isServed = async (): Promise<boolean> =>
+      answers.add(await get(web, '/copy?SECRET')).has('fourth-secret')
+    await until('its copy serves', isServed, PATIENCE_MS)
+    t.notOk(answers.has('third-secret'))
+    await postgres.restart()
+    await fleet.start('a', 'n1', n1, OF_MACHINES)
+    await untilServes('fourth-secret')
+  },
+)
+
 async function copySecrets(): Promise<string[]> {
   const asked = [n1, n2].map(async (admin) => {
     const { stdout } = await run(`status --json --admin 127.0.0.1:${admin}`)
@@ -243,7 +266,7 @@ async function copySecrets(): Promise<string[]> {
 }
 
 await t.test('no file, log or argument list has a value', SLOW, async (t) => {
-  const secrets = /(first|refused|second|third)-secret/
+  const secrets = /(first|refused|second|third|fourth)-secret/
   const folders = [fleet.pathOn('a'), fleet.pathOn('b'), postgres.data]
   t.equal(String(spawnSync('grep', ['-rlE', secrets.source, ...folders]).stdout), '')
   t.notMatch(fleet.log, secrets)
@@ -263,15 +286,15 @@ await t.test('the values outlast a rotation, on the disks and in the store', SLO
   execFileSync('chmod', ['-R', 'u+w', fleet.root])
   rmSync(fleet.pathOn('a'), { recursive: true })
   await startAll()
-  await untilServes('third-secret')
+  await untilServes('fourth-secret')
 
   await fleet.cutPower()
   execFileSync('chmod', ['-R', 'u+w', fleet.root])
   for (const machine of ['a', 'b']) rmSync(fleet.pathOn(machine), { recursive: true })
   await startAll()
   t.match(await run('push --trial 0'), { code: 0, stderr: /variables from the store: .*SECRET/ })
-  t.equal(readFileSync(RUNS, 'utf8'), 'third-secret of-the-shop\n')
-  await untilServes('third-secret')
+  t.equal(readFileSync(RUNS, 'utf8'), 'fourth-secret of-the-shop\n')
+  await untilServes('fourth-secret')
 })
 
 await t.test(
