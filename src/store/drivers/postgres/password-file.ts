@@ -14,12 +14,14 @@ export interface Login {
   readonly user?: string
 }
 
-/** Undefined: there is no such file, others can read it, or no line matches. */
+/** For a server that asks for a password. Undefined: there is no such file, or no line matches. */
 export async function passwordOf(login: Login): Promise<string | undefined> {
   const { PGPASSFILE, HOME } = ownEnvironment()
   const file = PGPASSFILE || join(HOME || '.', '.pgpass')
   const stats = await stat(file).catch(() => undefined)
-  if (!stats?.isFile() || stats.mode & OF_OTHERS) return undefined
+  if (!stats?.isFile()) return undefined
+  if (stats.mode & OF_OTHERS)
+    throw new Error(`the password file ${file} is open to other users; run \`chmod 600\` on it`)
   const wanted = [login.host, login.port, login.database, login.user].map(String)
   for (const line of (await readFile(file, 'utf8')).split(/\r?\n/)) {
     const [, ...fields] = Array.from(LINE.exec(line) ?? [], (each) =>
