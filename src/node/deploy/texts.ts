@@ -79,10 +79,15 @@ export function undoneLines(info: TrialInfo, finding: Finding): string[] {
   return lines
 }
 
+const ERROR_HEADING = '. The first error:\n  '
+
 export function findingText({ reason, error }: Finding): string {
-  return error === undefined
-    ? reason
-    : `${reason}. The first error:\n  ${error.replaceAll('\n', '\n  ')}`
+  return error === undefined ? reason : reason + ERROR_HEADING + error.replaceAll('\n', '\n  ')
+}
+
+/** The error of a `findingText` may quote a secret. */
+export function withoutError(text: string): string {
+  return text.split(ERROR_HEADING)[0]!
 }
 
 /** A difference undoes nothing, so machines that differ on purpose can get their code. */

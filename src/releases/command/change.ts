@@ -2,6 +2,8 @@
 import { hostname, userInfo } from 'node:os'
 import { kindText } from '../../admin/release-rows.ts'
 import { AriesError, toAriesError } from '../../base/errors.ts'
+import { withoutError } from '../../node/deploy/texts.ts'
+import { withoutOutput } from '../../wire/copies.ts'
 import { type Attempt, accepted, ended, endedAt } from '../shared/ledger.ts'
 import { Before } from './before.ts'
 import { CANCELLED, type Plan, type Tools } from './change-terms.ts'
@@ -163,8 +165,8 @@ export class Change {
     )
     if (!cluster.attempt?.isFinal) await this.#switchOver.takeCodeBack().catch(() => undefined)
     const outcome = this.#staging.hasServed ? 'undone' : 'refused'
-    // The error of code that refuses a value often quotes that value.
-    const why = this.#plan.edits ? '' : message
+    // The history needs no key, and the errors and output of code often quote a secret, above all a refused one.
+    const why = this.#plan.edits ? '' : withoutError(withoutOutput(message))
     const isRecorded =
       isKnown &&
       (await cluster

@@ -6,7 +6,7 @@ import { entryUrl } from '../../base/child-process.ts'
 import { toAriesError } from '../../base/errors.ts'
 import { folderProblem } from '../../base/files.ts'
 import type { Logger } from '../../base/log.ts'
-import type { ProjectVariables } from '../../base/project-variables.ts'
+import type { ProjectVariables, Values } from '../../base/project-variables.ts'
 import { areOnlyScaled, movedCommands } from '../../config/command-changes.ts'
 import { ConfigDocument } from '../../config/document.ts'
 import { currentEnvironment, environmentEdits } from '../../config/environment.ts'
@@ -42,6 +42,9 @@ import { resultOf, startProcess } from './own-process.ts'
 /** They are compared by themselves, or belong to the machine. */
 const NOT_LISTED = ['routes', 'commands', 'map', 'key', 'keyFile', 'certificate', 'releases']
 
+/** Other values, such as `production`, are also words of Aries' messages. */
+const MAY_BE_SECRET = /^(?![a-z]*$).{8}/s
+
 export interface Check {
   readonly id: string
   readonly role: 'front' | 'node'
@@ -73,14 +76,23 @@ export async function checkRelease(check: Check): Promise<Checked> {
     return { ...others, findings: { ...findings, warnings } }
   } catch (error) {
     const { message } = toAriesError(error)
-    const hints = Object.keys(check.variables?.values ?? {})
+    const values = check.variables?.values ?? {}
+    const hints = Object.keys(values)
       .filter((name) => message.includes(`variable ${name} is not set`))
       .map(
         (name) =>
           `\`$\{${name}}\` reads the environment of the machine, and not \`aries env\`; your code has ${name} without it, and the line of a command can use \`$${name}\``,
       )
-    return refuse([message.replace(inRelease, ''), ...hints].join('\n'))
+    return refuse([withoutValues(message.replace(inRelease, ''), values), ...hints].join('\n'))
   }
+}
+
+/** The error of a module may quote a secret, and goes into the history. */
+function withoutValues(text: string, values: Values): string {
+  return Object.entries(values)
+    .filter(([, value]) => MAY_BE_SECRET.test(value))
+    .toSorted(([, a], [, b]) => b.length - a.length)
+    .reduce((rest, [name, value]) => rest.replaceAll(value, () => `$${name}`), text)
 }
 
 async function examine(check: Check): Promise<Checked> {
