@@ -15,6 +15,7 @@ import { createStore, keepStore, openStore, type Store } from './archives.ts'
 import { type Build, COMMAND, isSince, read, run, write } from './releases.ts'
 
 const KEY = 'the key of machines that are upgraded'
+const SECRET = 'größe\nof a secret'
 /** Each has a machine of its own. */
 const MEMBERS = { f1: 'front', n1: 'node' }
 const MACHINE_CONFIG = `key: \${ARIES_CLUSTER_KEY}\nreleases: { folder: ../var }\n`
@@ -86,7 +87,7 @@ export default class extends Worker {
   }
 }`,
   'server.js': `import { createServer } from 'node:http'
-createServer((_, response) => response.end('${name}')).listen(process.env.PORT, '127.0.0.1')`,
+createServer(({ url }, response) => response.end(url.endsWith('?secret') ? process.env.SECRET : '${name}')).listen(process.env.PORT, '127.0.0.1')`,
   'public/name.txt': name,
   'public/index.html': `<!doctype html><script type="module" crossorigin src="/${scriptOf(name)}"></script>`,
   [scriptOf(name)]: `document.title = '${name}'`,
@@ -180,6 +181,9 @@ export async function writePushedReleases(
   writeProject('broken', {}, { 'notes.js': "throw new Error('not finished')" })
   await t.rejects(push(), /not finished/, 'it refuses a broken release')
   writeProject('two')
+  const setting = command('env', 'set', 'SECRET', '--trial', '0')
+  setting.child.stdin!.end(SECRET)
+  await setting
   const { release: two } = await push()
   await ask('/notes/a', 'PUT')
 
@@ -194,7 +198,11 @@ export async function writePushedReleases(
 
   const history = await aries<Attempt[]>('releases')
   const outcomes = history.map(({ outcome }) => outcome)
-  t.same(outcomes, ['refused', 'accepted', 'refused', 'accepted'], 'its history has the pushes')
+  t.same(
+    outcomes,
+    ['refused', 'accepted', 'accepted', 'refused', 'accepted'],
+    'its history has the pushes and the variable',
+  )
   await cutPower()
   await keepStore(store, folder)
   const answers: Answers = { one, two, history, atMs: Date.now() }
@@ -225,6 +233,8 @@ export async function checkPushedReleases(
       `${when}, it serves the configuration, files and code of "${name}", with the whole state`,
     )
     if (hasCommands) t.equal(await ask('/command'), name, 'and runs its command')
+    if (isSince(version, '0.10.0'))
+      t.equal(await ask('/command?secret'), SECRET, 'with the variable of aries env')
   }
 
   await allRespond('/readyz')
