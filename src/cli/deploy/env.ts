@@ -4,6 +4,7 @@ import { createInterface } from 'node:readline'
 import { Writable } from 'node:stream'
 import { buffer } from 'node:stream/consumers'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { legacyHookDecode } from '@exodus/bytes/encoding-lite.js'
 import { harmless } from '../../admin/text.ts'
 import { AriesError } from '../../base/errors.ts'
 import { reasonOf } from '../../base/files.ts'
@@ -112,11 +113,7 @@ function checkNames(names: readonly string[]): void {
 }
 
 async function piped(): Promise<string> {
-  const bytes = await buffer(process.stdin)
-  // PowerShell writes files in UTF-16.
-  const text = new TextDecoder(bytes[0] === 0xff && bytes[1] === 0xfe ? 'utf-16le' : 'utf8').decode(
-    bytes,
-  )
+  const text = legacyHookDecode(await buffer(process.stdin))
   if (isGarbled(text)) refuse('the value is not text in UTF-8; encode it, for example with base64')
   return text.replace(/\r?\n$/, '')
 }
