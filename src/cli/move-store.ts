@@ -60,28 +60,30 @@ export async function moveStoreHere(options: ConfigOptions): Promise<void> {
   if (problem) throw new AriesError('ARIES_E_USAGE', `the new store ${problem}`)
   const isNamed = storeAtStart(config.store) === storeAtStart(url)
   const file = isNamed ? movingFile(config) : sqliteFile(config.store)
-  if (file === undefined) {
-    if (isNamed) return print('the store is in PostgreSQL')
+  if (file === undefined && !isNamed)
     throw new AriesError('ARIES_E_USAGE', 'this machine already uses another PostgreSQL')
-  }
+  const [front, node] = [config.map.fronts[0]!, config.map.nodes[0]!]
+  const isAtLoopback = ({ host, admin }: typeof front) =>
+    connectProblem({ host, port: admin }, CONNECT_TIMEOUT_MS)
+  // A machine that already has its store in PostgreSQL may still have to leave loopback.
+  if (file === undefined && !(await isAtLoopback(node))) return print('the store is in PostgreSQL')
   const log = createLogger({ role: 'node', id: 'move-store' }, 'silent')
-  const copy = (): Promise<void> => moveStore(log, { file, url }, 'copy')
+  const copy = async (): Promise<unknown> => file && moveStore(log, { file, url }, 'copy')
   const mark = moveMarkOf(config)
   if (!isNamed) {
     await copy()
-    writeFileSync(`${mark}.new`, file, { flush: true })
+    writeFileSync(`${mark}.new`, file!, { flush: true })
     renameSync(`${mark}.new`, mark)
     execFileSync('sync', [dirname(mark)])
     return print('PostgreSQL has a copy of the store')
   }
-  const [front, node] = [config.map.fronts[0]!, config.map.nodes[0]!]
   const admin = formatAddress(front.host, front.admin)
   const restartAt = async (address: string, id: string): Promise<void> => {
     if ((await restart([id], { admin: address })) !== EXIT.ok)
       throw new AriesError('ARIES_E_NOT_REPLACED', `${id} was not restarted; try again`)
   }
   // The other machines get the release from the front, once it has left loopback.
-  if (await connectProblem({ host: front.host, port: front.admin }, CONNECT_TIMEOUT_MS)) {
+  if (await isAtLoopback(front)) {
     const before = formatAddress('127.0.0.1', front.admin)
     await until(before, RELOAD_MS, 'the members have not read the new cluster file', (statuses) =>
       statuses.every(({ mapEpoch }) => mapEpoch === config.map.epoch),
@@ -95,6 +97,7 @@ export async function moveStoreHere(options: ConfigOptions): Promise<void> {
         config,
       ),
     )
+  if (file === undefined) return restartAt(formatAddress('127.0.0.1', node.admin), node.id)
   // What has changed by now need not be copied while the workers wait.
   await copy()
   if (existsSync(mark)) await restartAt(admin, node.id)

@@ -124,22 +124,37 @@ With a Procfile, a start script or a wrangler file, writes only the configuratio
 Otherwise also creates a task, a worker and its test. Existing files stay unchanged.`)
     .example('aries init', 'aries init visits', "aries init --command 'python3 app.py'")
     .runs(async () => (await import('./init.ts')).init)
-  command(program, 'setup', 'make a machine ready for `aries push`, or upgrade its Aries')
-    .argument('[machine...]', 'as you name it to ssh (default: `ssh` of the configuration)')
+  command(program, 'setup', 'make machines ready for `aries push`, or upgrade their Aries')
+    .argument(
+      '[machine...]',
+      'as you name it to ssh; it is added to those in `ssh` of the configuration',
+    )
     .addOption(CONFIG)
     .option(
       '--domain <name>',
       "serve this domain by HTTPS, and accept the terms of Let's Encrypt; may be repeated",
       (name, before: string[] = []) => [...before, name],
     )
-    .option('--dry-run', 'only check the machine, and show the plan')
+    .option('--store <url>', 'use this PostgreSQL of your own; set-up asks for its password')
+    .option(
+      '--virtual-ip <address>',
+      'let the fronts share this unused address; may be repeated',
+      (address, before: string[] = []) => [...before, address],
+    )
+    .option('--allow-localhost <name...>', 'variables that name a service which every machine has')
+    .option('--dry-run', 'only check the machines, and show the plan')
     .option('--restore <file>', 'put this file of `aries backup` onto a bare machine')
     .option('--downgrade', 'install this Aries although the machine has a newer one')
     .addOption(JSON_OPTION)
     .notes(`
 Installs this Aries on Debian or Ubuntu, makes the cluster key, starts a front and a node, and names the
-machine in config/aries.yaml. It checks first, and can always run again: docs/reference/setup.md.`)
-    .example('aries setup root@203.0.113.5 --domain shop.example', 'aries setup --dry-run')
+machine in config/aries.yaml. Three machines also get a PostgreSQL that survives the loss of one.
+It checks first, and can always run again: docs/reference/setup.md.`)
+    .example(
+      'aries setup root@203.0.113.5 --domain shop.example',
+      'aries setup root@203.0.113.6 root@203.0.113.7',
+      'aries setup --dry-run',
+    )
     .runs(async () => (await import('./setup.ts')).setup)
   command(program, 'dev', 'start the whole configured cluster on this machine')
     .addOption(CONFIG)

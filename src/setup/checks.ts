@@ -17,7 +17,7 @@ const TESTED = ['debian 12 amd64', 'debian 13 amd64']
 /** Beyond it, apt may refuse its lists, and a new certificate seems not to be valid yet. */
 const CLOCK_REFUSED_MS = 300_000
 const CLOCK_WARNED_MS = 10_000
-const OWN_UNIT = /^aries-(front|node)@/
+const OWN_UNIT = /^aries-(front@|node@|postgres\.)/
 
 export type Port = Pick<Listen, 'transport' | 'host' | 'port' | 'purpose'>
 
@@ -117,16 +117,17 @@ export function machineWarnings(facts: Facts): string[] {
   ]
 }
 
-/** `found`: its addresses in DNS. `own`: those of the machines. */
+/** `found`: its addresses in DNS. `own`: those of the machines. `wanted`: those for its records. */
 export function domainWarnings(
   domain: string,
   found: readonly string[],
   own: readonly string[],
+  wanted: readonly string[],
 ): string[] {
   const others = found.filter((address) => !own.includes(address))
   if (found.length > 0 && others.length === 0) return []
   const state = found.length === 0 ? 'has no address in DNS' : `points to ${others.join(' and ')}`
   return [
-    `${domain} ${state}; it gets its certificate soon after all its A and AAAA records lead to ${own[0]}`,
+    `${domain} ${state}; it gets its certificate soon after all its A and AAAA records lead to ${wanted.join(', ')}`,
   ]
 }

@@ -3,6 +3,8 @@ import { addressIn, plainAddress } from '../base/address.ts'
 import { parseJson } from '../base/json.ts'
 import { BUILD_QUERY, type Build, parseBuild } from '../packaging/build.ts'
 
+import { SHARED_SCRIPT, type Shared, sharedOf } from './cluster-facts.ts'
+
 /** Marks a machine as one of set-up. `cluster` has the name, and `UNIT.json` the build that each member runs. */
 export const MARK = '/etc/aries/set-up'
 /** It belongs to the service, which rewrites it in a rotation. */
@@ -35,6 +37,7 @@ export interface Facts {
   /** The text of its cluster file. */
   readonly map: string
   readonly units: readonly Unit[]
+  readonly shared: Shared
 }
 
 export interface Socket {
@@ -87,6 +90,8 @@ for file in ${MARK}/aries-*.json; do
   unit=$(basename "$file" .json)
   [ -e "$file" ] && echo "unit $unit $(cat "$file") $(systemctl is-active "$unit") $(systemctl is-enabled "$unit")"
 done
+[ -e /var/lib/postgresql/aries ] && echo postgres-data
+cd ${MARK} && { ${SHARED_SCRIPT}; }
 echo "now $(date +%s)"`
 
 /** The script ran between `askedMs` and `answeredMs` on this computer's clock. */
@@ -121,6 +126,7 @@ export function parseFacts(output: string, askedMs: number, answeredMs: number):
       isEnabled: enabled === 'enabled',
       build: parseJson(build) as Build | undefined,
     })),
+    shared: sharedOf(one),
   }
 }
 

@@ -5,7 +5,9 @@ import type { ClusterMap } from '../config/schema.ts'
 import { formatFile } from '../config/text/problems.ts'
 import { type Build, compareBuilds } from '../packaging/build.ts'
 import * as checks from './checks.ts'
-import type { Facts } from './facts.ts'
+import { clusterSteps, clusterWarnings, entrancesOf, portsOfStore } from './cluster-plan.ts'
+import { membersOf, withMachines, withOneMachine } from './cluster-project.ts'
+import { type Layout, layoutOf } from './layout.ts'
 import {
   addressOf,
   destinationsOf,
@@ -17,34 +19,8 @@ import {
   settingsOf,
 } from './project.ts'
 import * as restore from './restore.ts'
+import type { Machine, PlannedStep, Situation } from './situation.ts'
 import * as steps from './steps.ts'
-
-export interface Machine {
-  /** As the user has named it to `ssh`. */
-  readonly destination: string
-  /** The files of the project name it, perhaps with another login or by an alias. */
-  readonly isNamed: boolean
-  /** Those at which this computer finds it. Behind NAT, the machine does not know them. */
-  readonly addresses: readonly string[]
-  readonly facts: Facts
-}
-
-export interface Situation {
-  readonly project: Project
-  readonly machines: readonly Machine[]
-  /** The Aries that runs the command. */
-  readonly build: Build
-  /** Those to add to the project. */
-  readonly domains: readonly string[]
-  /** The addresses of all domains of the project. */
-  readonly dns: ReadonlyMap<string, readonly string[]>
-  readonly mayGoBack: boolean
-  /** The one to restore. */
-  readonly backup?: restore.Backup | undefined
-}
-
-/** `machine` is absent for a step in the project. */
-export type PlannedStep = steps.Step & { readonly machine?: string }
 
 export interface Plan {
   /** If there is one, there are no steps. */
@@ -53,6 +29,10 @@ export interface Plan {
   readonly steps: readonly PlannedStep[]
   /** As it is after the steps. */
   readonly project: Project
+  /** Absent for one machine with SQLite. */
+  readonly layout?: Layout | undefined
+  /** Where the records of DNS should lead. */
+  readonly entrances: readonly string[]
 }
 
 export function planOf(situation: Situation): Plan {
@@ -62,12 +42,15 @@ export function planOf(situation: Situation): Plan {
     warnings: [],
     steps: [],
     project: before,
+    entrances: [],
   })
   const ofEach = (find: (machine: Machine) => string | readonly string[] | undefined): string[] =>
     machines.flatMap((each) =>
       [find(each) ?? []].flat().map((words) => `${each.destination}: ${words}`),
     )
 
+  const first = machines[0]!
+  const given = restore.mustRestore(first.facts, backup) ? withOneMachine(before) : before
   const { cluster } = mapOf(before.map)
   const unfit = [
     ...ofEach(
@@ -76,65 +59,105 @@ export function planOf(situation: Situation): Plan {
         checks.ownerRefusal(facts, cluster, isNamed) ??
         restore.restoreRefusal(facts, backup, cluster, build),
     ),
-    ...projectRefusals(situation),
+    ...projectRefusals({ ...situation, project: given }),
   ]
   if (unfit.length > 0) return refused(unfit)
 
-  const first = machines[0]!
-  const project = edited(before, {
+  const single = edited(given, {
     destination: first.isNamed ? undefined : first.destination,
-    isNew: machines.every(({ facts }) => facts.cluster === undefined),
+    isNew:
+      machines.every(({ facts }) => facts.cluster === undefined) &&
+      membersOf(mapOf(given.map)).every(({ host }) => isLoopback(host)),
     domains,
     hasIpv6: machines.every(({ facts }) => facts.hasIpv6),
   })
-  const refusals = ofEach(({ facts }) => machineRefusals(facts, project, situation))
+  const layout = layoutOf(situation, single)
+  if (Array.isArray(layout)) return refused(layout)
+  const hosts = layout?.machines.map(({ host }) => host) ?? []
+  const added = machines
+    .slice(1)
+    .flatMap(({ isNamed, destination }) => (isNamed ? [] : destination))
+  const project =
+    hosts.length > 1 ? withMachines(single, added, hosts, situation.virtualIps ?? []) : single
+  const map = mapOf(project.map)
+  const placeOf = (machine: Machine): Place => {
+    const host = hosts[machines.findIndex(({ destination }) => destination === machine.destination)]
+    const isHere = (member: { host: string }): boolean => hosts.length < 2 || member.host === host
+    return {
+      ...machine,
+      layout,
+      host,
+      nodes: map.nodes.filter(isHere),
+      fronts: map.fronts.filter(isHere),
+    }
+  }
+  const refusals = ofEach((machine) => machineRefusals(placeOf(machine), project, situation))
   if (refusals.length > 0) return refused(refusals)
 
   const own = machines.flatMap(({ addresses, facts }) => [...addresses, ...facts.addresses])
+  const entrances = layout ? entrancesOf(layout, map) : own.slice(0, 1)
+  const usual = (machine: Machine) => machineSteps(placeOf(machine), project, situation)
   return {
     refusals,
+    layout,
+    entrances,
     warnings: [
+      ...(layout ? clusterWarnings(layout, map) : []),
       ...ofEach(({ facts }) => [
         ...checks.machineWarnings(facts),
         ...restore.restoreWarnings(facts, backup),
       ]),
       ...domainsOf(settingsOf(project.config)).flatMap((domain) =>
-        checks.domainWarnings(domain, dns.get(domain) ?? [], own),
+        checks.domainWarnings(domain, dns.get(domain) ?? [], [...own, ...entrances], entrances),
       ),
     ],
     // The project comes first: a machine that it does not name would look like that of another project to the next run.
     steps: [
-      ...(['map', 'config'] as const)
+      ...(['config', 'map'] as const)
         .filter((name) => project[name].text !== before[name].text)
         .map((name) => writeStep(project, name)),
-      ...machines.flatMap(({ destination, facts }) =>
-        machineSteps(facts, project, situation).map((step) => ({
-          ...step,
-          machine: destination,
-        })),
-      ),
+      ...(layout
+        ? clusterSteps(layout, project, situation, usual)
+        : usual(first).map((step) => ({ ...step, machine: first.destination }))),
     ],
     project,
   }
 }
 
+/** A machine with its members. */
+type Place = Machine &
+  Pick<ClusterMap, 'nodes' | 'fronts'> & {
+    readonly layout: Layout | undefined
+    readonly host: string | undefined
+  }
+
 function writeStep(project: Project, name: keyof Project): steps.Step {
   return { name: 'project', title: `write ${formatFile(project[name].file)}`, write: project[name] }
 }
 
-function projectRefusals({ project, machines, backup }: Situation): string[] {
-  const [config, map] = [project.config, project.map].map(({ file }) => formatFile(file))
+function projectRefusals({ project, machines, backup, storeUrl, build }: Situation): string[] {
+  const map = formatFile(project.map.file)
   const named = destinationsOf(settingsOf(project.config))
   const { nodes, fronts } = mapOf(project.map)
   const remote = [...nodes, ...fronts].find(
     ({ host, bind = host, adminHost = host }) => ![host, bind, adminHost].every(isLoopback),
   )
-  if (machines.length > 1) return ['set-up makes a cluster of one machine; name only one']
-  if (named.length > 0 && !machines[0]!.isNamed && !backup)
+  if (backup && (machines.length > 1 || storeUrl !== undefined))
     return [
-      `${config} names ${named.join(' and ')} as the machine of this project; if ${machines[0]!.destination} is that machine, or replaces it, write it into \`ssh\` there`,
+      'a backup is restored onto one machine; name only that one, and add machines or --store in a further run',
     ]
-  if (remote)
+  // Only this Aries can tell whether the release suits several machines.
+  const { facts, destination } = machines[0]!
+  if (
+    facts.hasRelease &&
+    !machines.every(({ isNamed }) => isNamed) &&
+    !backup &&
+    !isSame(build, facts.installed)
+  )
+    return [
+      `${destination} has another Aries; upgrade it with \`aries setup\` before you add machines`,
+    ]
+  if (remote && (named.length < 2 || machines.length < 2))
     return [
       `${map} has ${remote.id} at an address that other machines can reach, as for a cluster that was set up by hand; go on by hand (docs/reference/manual-setup.md), or give all members only the host 127.0.0.1`,
     ]
@@ -142,37 +165,45 @@ function projectRefusals({ project, machines, backup }: Situation): string[] {
 }
 
 function machineRefusals(
-  facts: Facts,
+  place: Place,
   project: Project,
   { build, mayGoBack }: Situation,
 ): string[] {
+  const { facts } = place
   return [
     ...checks.versionRefusals(facts, build, mayGoBack),
-    ...checks.portRefusals(facts, portsOf(settingsOf(project.config), mapOf(project.map))),
+    ...checks.portRefusals(facts, portsOf(settingsOf(project.config), place)),
     ...(isSame(build, facts.installed) ? [] : checks.diskRefusals(facts)),
     ...checks.clockRefusals(facts),
   ]
 }
 
-function portsOf({ listeners }: Settings, { fronts, nodes }: ClusterMap): checks.Port[] {
+function portsOf({ listeners }: Settings, { fronts, nodes, layout, host }: Place): checks.Port[] {
   return [
     ...(listeners ?? [])
       .flatMap((each) => addressOf(each) ?? [])
       .map((address) => ({ ...address, transport: 'tcp', purpose: 'listener' }) as const),
     ...[...fronts, ...nodes].flatMap((member) => memberListens(member, '', [])),
+    ...(layout && host ? portsOfStore(layout, host) : []),
   ]
 }
 
 const isSame = (own: Build, other: Build | undefined): boolean =>
   other !== undefined && compareBuilds(own, other) === 'same'
 
-function machineSteps(found: Facts, project: Project, { build, backup }: Situation): steps.Step[] {
+function machineSteps(place: Place, project: Project, { build, backup }: Situation): steps.Step[] {
+  const { facts: found, nodes, fronts, layout } = place
   const restores = restore.mustRestore(found, backup)
   const facts = restores ? restore.afterRestore(found) : found
-  const { cluster, nodes, fronts } = mapOf(project.map)
+  const { cluster, epoch } = mapOf(project.map)
   const { hasRelease } = facts
-  // From the first release on, pushes bring the cluster file.
-  const needsMap = hasRelease ? facts.map === '' : facts.map !== project.map.text
+  // From the first release on, pushes bring the cluster file, but not the machines that set-up adds.
+  const needsMap = hasRelease
+    ? facts.map === '' ||
+      ((layout?.machines.length ?? 1) > 1 &&
+        mapOf({ ...project.map, text: facts.map }).epoch < epoch)
+    : facts.map !== project.map.text ||
+      (layout !== undefined && facts.shared.storeInUse !== layout.store.url)
   const waiting = needsMap && !hasRelease ? facts.units.map(({ name }) => name) : []
   const units = facts.units.filter(({ name }) => !waiting.includes(name))
   const wanted = [

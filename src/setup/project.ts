@@ -20,6 +20,7 @@ export interface Project {
 /** The settings as they are written. A push checks them, with the variables of the machine. */
 export interface Settings {
   readonly map?: string
+  readonly store?: string
   readonly ssh?: string | readonly string[]
   readonly listeners?: readonly WrittenListener[]
   readonly routes?: readonly { scheme?: string; redirect?: string; host?: string | string[] }[]
@@ -59,6 +60,9 @@ export function mapOf(map: ProjectFile): ClusterMap {
 }
 
 export const destinationsOf = ({ ssh = [] }: Settings): string[] => [ssh].flat()
+
+export const destinationText = (destination: string): string =>
+  /^[a-z][\w-]*@[\w.-]+$/.test(destination) ? destination : JSON.stringify(destination)
 
 export const domainsOf = ({ listeners }: Settings): string[] =>
   (listeners ?? []).flatMap(({ tls }) => tls?.acme?.domains ?? [])
@@ -112,9 +116,7 @@ export function edited({ config, map }: Project, edits: Edits): Project {
   if (plain.length > 0) yaml.add(['routes'], redirect, 'first')
   const { destination } = edits
   if (destination !== undefined) {
-    const text = /^[a-z][\w-]*@[\w.-]+$/.test(destination)
-      ? destination
-      : JSON.stringify(destination)
+    const text = destinationText(destination)
     const { ssh } = settings()
     if (ssh === undefined) yaml.add([], `ssh: ${text}`)
     else yaml.replace(Array.isArray(ssh) ? ['ssh', 0] : ['ssh'], text)

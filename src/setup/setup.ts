@@ -1,4 +1,5 @@
 /** The driver of `aries setup`: it gathers what `plan.ts` needs, and carries out the steps. */
+import { randomBytes } from 'node:crypto'
 import { lookup } from 'node:dns/promises'
 import { existsSync, realpathSync, renameSync, statSync, writeFileSync } from 'node:fs'
 import { dirname, resolve } from 'node:path'
@@ -10,8 +11,10 @@ import { GENERATED_MAP } from '../config/project.ts'
 import { ownBuild } from '../packaging/build.ts'
 import { assembleAries, discardAssembled, installAssembled } from '../packaging/install.ts'
 import { Ssh } from '../wire/ssh/ssh.ts'
+import { isAlone } from './cluster-plan.ts'
 import { FACTS_SCRIPT, MARK, parseFacts } from './facts.ts'
-import { type Machine, type PlannedStep, planOf } from './plan.ts'
+import { type Plan, planOf } from './plan.ts'
+import { testLinks } from './probe.ts'
 import {
   addressOf,
   destinationsOf,
@@ -22,16 +25,22 @@ import {
   settingsOf,
 } from './project.ts'
 import type { Backup } from './restore.ts'
+import type { Machine, PlannedStep, Situation } from './situation.ts'
 
 export interface Request {
   readonly configFile: string
-  /** Empty: those that the project names. */
+  /** Besides those that the project names. */
   readonly destinations: readonly string[]
   readonly domains: readonly string[]
   readonly mayGoBack: boolean
   readonly isDryRun: boolean
   /** The one to restore. `unlock` checks its passphrase, and resolves with the input of its step. */
   readonly backup?: (Backup & { unlock(): Promise<Readable> }) | undefined
+  /** The user's PostgreSQL. Its URL has no password. */
+  readonly store?: { readonly url: string; askPassword(): Promise<string> } | undefined
+  readonly virtualIps: readonly string[]
+  /** Variables that may name a service at `localhost`, because every machine has it. */
+  readonly localVariables: readonly string[]
   readonly onProgress: (words: string) => void
 }
 
@@ -43,6 +52,8 @@ export interface Report {
   readonly steps: readonly Pick<PlannedStep, 'name' | 'title' | 'machine'>[]
   /** Where the site serves after a push. */
   readonly urls: readonly string[]
+  /** Where the records of DNS should lead. */
+  readonly addresses: readonly string[]
   readonly hasRelease: boolean
 }
 
@@ -54,16 +65,21 @@ export async function setUp(request: Request): Promise<Report> {
   const { domains, mayGoBack, backup, onProgress } = request
   const project = readProject(request.configFile)
   const settings = settingsOf(project.config)
-  const named = destinationsOf(settings)
-  const destinations = request.destinations.length > 0 ? [...new Set(request.destinations)] : named
-  if (destinations.length === 0)
+  // The machine of a restore takes the place of all others.
+  const named = destinationsOf(settings).slice(0, backup ? 1 : undefined)
+  const destinations = new Set([
+    ...request.destinations,
+    ...(backup && request.destinations.length > 0 ? [] : named),
+  ])
+  if (destinations.size === 0)
     throw new AriesError('ARIES_E_USAGE', 'name the machine, as in `aries setup root@203.0.113.5`')
 
   const connections = new Map<string, Ssh>()
   const namedHosts = await Promise.all(named.map(async (each) => (await Ssh.to(each)).hostName))
-  const machines: Machine[] = []
+  const found = new Map<number, Machine>()
   // One at a time, because `ssh` may ask questions.
   for (const destination of destinations) {
+    if (found.has(named.indexOf(destination))) continue
     onProgress(`checking ${destination}`)
     const ssh = await Ssh.to(destination)
     connections.set(destination, ssh)
@@ -74,14 +90,26 @@ export async function setUp(request: Request): Promise<Report> {
     const facts = parseFacts(output, askedMs, Date.now())
     const { hostName } = ssh
     // Another port of that host may lead to another machine, so a bare one must have the very name.
-    const isNamed = facts.cluster ? namedHosts.includes(hostName) : named.includes(destination)
-    machines.push({ destination, facts, isNamed, addresses: await addressesOf(hostName) })
+    const at =
+      named.includes(destination) || !facts.cluster
+        ? named.indexOf(destination)
+        : namedHosts.indexOf(hostName)
+    const addresses = await addressesOf(hostName)
+    found.set(at < 0 ? named.length + found.size : at, {
+      destination,
+      facts,
+      isNamed: at >= 0,
+      addresses,
+    })
   }
+  const machines = [...found].toSorted(([a], [b]) => a - b).map(([, machine]) => machine)
   const lookups = [...domainsOf(settings), ...domains].map(
     async (name) => [name, await addressesOf(name)] as const,
   )
   const dns = new Map(await Promise.all(lookups))
-  const plan = planOf({
+  const run: Run = (machine, script, options = {}) =>
+    runScript(connections.get(machine)!, script, options)
+  const plan = await checkedPlan(request, run, {
     project,
     machines,
     build: await ownBuild(),
@@ -89,22 +117,27 @@ export async function setUp(request: Request): Promise<Report> {
     dns,
     mayGoBack,
     backup,
+    storeUrl: request.store?.url,
+    virtualIps: request.virtualIps,
   })
-  if (plan.refusals.length > 0)
-    throw new AriesError(
-      'ARIES_E_SETUP_REFUSED',
-      ['nothing was changed', ...plan.refusals].join('\n  '),
-    )
 
-  const restores = !request.isDryRun && plan.steps.some(({ name }) => name === 'restore')
-  const unlocked = restores ? await backup!.unlock() : undefined
+  const has = (step: string): boolean =>
+    !request.isDryRun && plan.steps.some(({ name }) => name === step)
+  const newPassword = (): string => randomBytes(24).toString('hex')
+  const inputs: Record<string, Readable | string | false> = {
+    restore: has('restore') && (await backup!.unlock()),
+    'new-passwords':
+      has('new-passwords') &&
+      `${(await request.store?.askPassword()) ?? newPassword()}\n${newPassword()}\n`,
+  }
 
   for (const [i, step] of request.isDryRun ? [] : plan.steps.entries()) {
     onProgress(
       `[${i + 1}/${plan.steps.length}] ${step.machine ? `${step.machine}: ` : ''}${step.title}`,
     )
     try {
-      const input = step.name === 'restore' ? unlocked : undefined
+      const from = 'script' in step && step.from
+      const input = from ? await run(from.machine, from.script) : inputs[step.name] || undefined
       await carryOut(
         step,
         connections.get(step.machine ?? '')!,
@@ -131,9 +164,38 @@ export async function setUp(request: Request): Promise<Report> {
       title,
       ...(machine && { machine }),
     })),
-    urls: urlsOf(plan.project.config, connections.get(destinations[0]!)!.hostName),
+    urls: urlsOf(plan.project.config, connections.get(machines[0]!.destination)!.hostName),
+    addresses: plan.entrances,
     hasRelease: backup !== undefined || machines.some(({ facts }) => facts.hasRelease),
   }
+}
+
+type Run = (
+  machine: string,
+  script: string,
+  options?: Parameters<typeof runScript>[2],
+) => Promise<string>
+
+const refusal = (reasons: readonly string[]): AriesError =>
+  new AriesError('ARIES_E_SETUP_REFUSED', ['nothing was changed', ...reasons].join('\n  '))
+
+/** Only a plan without a refusal tells what else has to be tested on the machines. */
+async function checkedPlan(request: Request, run: Run, situation: Situation): Promise<Plan> {
+  let plan = planOf(situation)
+  const { layout } = plan
+  if (layout && isAlone(layout) && !layout.machines[0]!.facts.shared.isMoving) {
+    await run(layout.machines[0]!.destination, 'aries check-growth -- "$@"', {
+      args: request.localVariables,
+    }).catch(({ message }: Error) => {
+      throw refusal(message.split('\n'))
+    })
+  }
+  if (layout && layout.candidates.length > 0) {
+    request.onProgress('testing each pair of machines')
+    plan = planOf({ ...situation, links: await testLinks(layout.candidates, run) })
+  }
+  if (plan.refusals.length > 0) throw refusal(plan.refusals)
+  return plan
 }
 
 function readProject(file: string): Project {
@@ -167,7 +229,7 @@ async function carryOut(
   step: PlannedStep,
   ssh: Ssh,
   onLine: (line: string) => void,
-  input?: Readable,
+  input?: Readable | string,
 ): Promise<void> {
   if ('write' in step) replaceFile(step.write)
   else if ('script' in step)
@@ -195,7 +257,7 @@ async function runScript(
   {
     args = [],
     ...options
-  }: { args?: readonly string[]; input?: Readable; onLine?: (line: string) => void },
+  }: { args?: readonly string[]; input?: Readable | string; onLine?: (line: string) => void },
 ): Promise<string> {
   const whole = `set -e; umask 022; export LC_ALL=C PATH=/usr/sbin:/usr/bin:/sbin:/bin\n${LOCK}\n${script}`
   const { code, stdout, stderr } = await ssh.run(['sh', '-c', whole, 'sh', ...args], {

@@ -10,7 +10,12 @@ export type Step = { readonly name: string; readonly title: string } & (
   | { readonly write: ProjectFile }
   | { readonly install: Architecture; readonly check: string | undefined }
   /** Runs as root with `sh -e`. Texts are arguments, and never a part of the script. */
-  | { readonly script: string; readonly args: readonly string[] }
+  | {
+      readonly script: string
+      readonly args: readonly string[]
+      /** Its output is the input of the step, so that secrets are in no argument list. */
+      readonly from?: { readonly machine: string; readonly script: string }
+    }
 )
 
 const START_TIMEOUT_S = 120

@@ -24,7 +24,7 @@ export interface KnownServer extends Omit<Server, 'link' | 'test'> {
 export class Monitor {
   readonly #pool = new pg.Pool({
     host: '/run/postgresql',
-    port: 5432,
+    port: Number(process.env['PGPORT'] || 5432),
     user: 'postgres',
     database: 'pg_auto_failover',
     application_name: 'aries-watcher',

@@ -26,7 +26,7 @@ const PACKAGES = {
 }
 export type Image = keyof typeof PACKAGES
 /** Not installed, but in the package source of a bare image, which is a folder of it. */
-const AVAILABLE = `libatomic1 ${RECOMMENDED}`
+const AVAILABLE = `libatomic1 ${RECOMMENDED} iputils-ping pg-auto-failover-cli '^postgresql-[0-9]+-auto-failover$'`
 const PACKAGES_OF_ALL = 'systemd-sysv dbus openssl'
 const CGROUPS = '/sys/fs/cgroup'
 const ENV = ['PATH=/usr/sbin:/usr/bin', 'HOME=/root', 'DEBIAN_FRONTEND=noninteractive']

@@ -1,8 +1,9 @@
 import t from 'tap'
 import { GENERATED_MAP } from '../../src/config/project.ts'
 import { type Facts, parseFacts } from '../../src/setup/facts.ts'
-import { planOf, type Situation } from '../../src/setup/plan.ts'
+import { planOf } from '../../src/setup/plan.ts'
 import { edited } from '../../src/setup/project.ts'
+import type { Situation } from '../../src/setup/situation.ts'
 
 const build = { version: '0.10.0', hash: 'b', time: '2027-02' }
 const CONFIG =

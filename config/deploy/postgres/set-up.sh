@@ -2,6 +2,7 @@
 # Sets up one of three machines for PostgreSQL with synchronous replication and automatic failover (pg_auto_failover).
 # Run it as the user postgres: see docs/reference/postgresql.md#automatic-failover.
 # On a machine that is set up already, it brings the set-up up to date while the server runs, and keeps the data, the passwords and the roles of the machines.
+# `aries setup` also sets STORE_PORT, STORE_CLIENTS (an address of pg_hba.conf) and STORE_FREE_MB (of the smaller server).
 set -euo pipefail
 # pg_autoctl can exit with 0 after Ctrl-C, and the script would go on.
 trap 'exit 130' INT
@@ -14,17 +15,21 @@ role=${1:?$usage} address=${2:?$usage} monitor=${3:?$usage}
 export PGDATA=$HOME/aries LC_ALL=C.UTF-8
 # Variables that the operator has set for Aries or psql must not lead to another server.
 unset PGHOST PGHOSTADDR PGPORT PGUSER PGPASSWORD PGDATABASE PGSERVICE
+export PGPORT=${STORE_PORT:-5432}
+clients=${STORE_CLIENTS:-samenet}
 # The unit keeps the PID file of pg_autoctl there, which shows that it runs.
 [ ! -d /run/aries-postgres ] || export XDG_RUNTIME_DIR=/run/aries-postgres
 # runuser passes on the folder of root's session.
 [ -w "${XDG_RUNTIME_DIR:-}" ] || unset XDG_RUNTIME_DIR
-PATH=$(printf '%s\n' /usr/lib/postgresql/*/bin | sort -V | tail -n 1):$PATH
+# Another database of this machine may have a later version.
+extension=$(printf '%s\n' /usr/lib/postgresql/*/lib/pgautofailover.so | sort -V | tail -n 1)
+PATH=${extension%/lib/*}/bin:$PATH
 unfinished=$HOME/aries.unfinished
 # A server that is not running takes an empty line for the end of a statement.
 monitor_sql=$(grep -v '^$' "$(dirname "$(readlink -f "$0")")/monitor.sql")
 cd "$HOME"
 umask 077
-monitor_url="postgres://autoctl_node@$monitor/pg_auto_failover?sslmode=require"
+monitor_url="postgres://autoctl_node@$monitor:$PGPORT/pg_auto_failover?sslmode=require"
 
 # The log and pg_stat_statements would keep the statements, with their passwords.
 sql_while_stopped() {
@@ -50,13 +55,24 @@ quick_promotion="ALTER SYSTEM SET wal_retrieve_retry_interval = '200ms'"
 watcher_role="DO \$\$ BEGIN IF to_regrole('aries_watcher') IS NULL THEN CREATE ROLE aries_watcher; END IF; \
   EXECUTE format('ALTER ROLE aries_watcher LOGIN PASSWORD %L', (SELECT rolpassword FROM pg_authid WHERE rolname = 'pgautofailover_replicator')); END \$\$"
 
-admit_watcher() {
-  local rule='hostssl postgres aries_watcher samenet scram-sha-256'
+admit() {
+  local rule="hostssl $1 $2 $clients scram-sha-256"
   grep -qxF "$rule" "$PGDATA/pg_hba.conf" || echo "$rule" >>"$PGDATA/pg_hba.conf"
 }
 
 # The log that the primary keeps for an absent standby may take half of the free space. An operator's own limit stays.
-log_limit() { echo "ALTER SYSTEM SET max_slot_wal_keep_size = '$(($(df --block-size=1M --output=avail "$PGDATA" | tail -n 1) / 2))MB'"; }
+log_limit() { echo "ALTER SYSTEM SET max_slot_wal_keep_size = '$(($(free_mb) / 2))MB'"; }
+free_mb() { echo "${STORE_FREE_MB:-$(df --block-size=1M --output=avail "$PGDATA" | tail -n 1)}"; }
+
+# pg_autoctl would keep 8 GB of the write-ahead log, and never delete a text log. The journal has limits of its own.
+limit_logs() {
+  local eighth=$(($(free_mb) / 8))
+  sql_while_stopped <<END
+ALTER SYSTEM SET wal_keep_size = '$((eighth < 8192 ? eighth : 8192))MB'
+ALTER SYSTEM SET max_wal_size = '$((eighth < 1024 ? eighth : 1024))MB'
+ALTER SYSTEM SET log_destination = 'syslog'
+END
+}
 
 # The first rule that matches counts, and pg_autoctl only appends rules.
 require_passwords() {
@@ -98,11 +114,12 @@ create() {
     require_passwords
   fi
 
-  local options=(--hostname "$address" --auth scram-sha-256 --ssl-self-signed)
+  local options=(--hostname "$address" --pgport "$PGPORT" --auth scram-sha-256 --ssl-self-signed)
   if [ "$role" = monitor ]; then
     pg_autoctl create monitor "${options[@]}"
     sql_while_stopped <<<"ALTER ROLE autoctl_node PASSWORD '$FAILOVER_PASSWORD'"
     sql_while_stopped -j pg_auto_failover <<<"$monitor_sql"
+    admit pg_auto_failover autoctl_node
     # In milliseconds. A primary that is silent for about 3 s is replaced, even if it was only slow.
     cat >>"$PGDATA/postgresql.conf" <<END
 pgautofailover.health_check_period = 500
@@ -127,9 +144,10 @@ DO 'BEGIN IF to_regrole(''aries'') IS NULL THEN CREATE ROLE aries; END IF; END'
 ALTER ROLE aries LOGIN PASSWORD '$STORE_PASSWORD'
 END
     sql_while_stopped aries </dev/null 2>/dev/null || sql_while_stopped <<<'CREATE DATABASE aries OWNER aries'
-    echo 'hostssl aries aries samenet scram-sha-256' >>"$PGDATA/pg_hba.conf"
-    admit_watcher
+    admit aries aries
+    admit postgres aries_watcher
   fi
+  [ "$role" = standby ] || limit_logs
   require_passwords
   rm "$unfinished"
 }
@@ -148,7 +166,7 @@ update_existing() {
   else
     sql "$quick_promotion"
     [ "$(sql 'SHOW max_slot_wal_keep_size')" != -1 ] || sql "$(log_limit)"
-    admit_watcher
+    admit postgres aries_watcher
     pg_ctl reload --silent
   fi
   is_standby=$(sql 'SELECT pg_is_in_recovery()')

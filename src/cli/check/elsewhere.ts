@@ -14,6 +14,7 @@ import { bindProblem } from '../dev/preflight.ts'
 
 /** Valid as a host, a key and a password. */
 const STAND_IN = 'set-on-the-machines.invalid'
+const STAND_IN_STORE = `postgres://${STAND_IN}/aries?sslmode=disable`
 const REQUIRED_VARIABLE = /(?<!\$)\$\{(\w+)\}/g
 /** A shell replaces the variables of these lines. */
 const FOR_SHELL = /\.command$|^commands\.[^.]+$|^push\.(?:build|before|check)$/
@@ -45,8 +46,7 @@ export async function loadForOthers(
     const names = Array.from(text.matchAll(REQUIRED_VARIABLE), ([, name]) => name!)
     const unset = names.filter((name) => own[name] === undefined)
     const isStore = path[0] === 'store' && text.startsWith('${')
-    for (const name of unset)
-      env[name] = isStore ? `postgres://${STAND_IN}/aries?sslmode=disable` : STAND_IN
+    for (const name of unset) env[name] = isStore ? STAND_IN_STORE : STAND_IN
     const isAbsent = FILE_SETTING.test(path.join('.')) && text[0] === '/' && !existsSync(text)
     if (unset.length === 0 && !isAbsent) continue
     const { line, column } = written.locate(path)
@@ -63,7 +63,8 @@ export async function loadForOthers(
     keys: { keys: [STAND_IN], keyFile: undefined, certificate: undefined },
     keysFolder: dirname(file),
     secretVariables: [],
-    store: undefined,
+    // Set-up has given several machines a store of their own.
+    store: [written.setting('ssh')].flat().length > 1 ? STAND_IN_STORE : undefined,
     dataPath: (path: string) => resolve(dirname(file), path),
   }
   try {

@@ -53,6 +53,20 @@ t.test('it checks first, and then changes', async (t) => {
   )
   t.match(await aries(['setup', 'root@other'], on('debian 13')), {
     code: 1,
-    stderr: 'names root@shop',
+    stderr: 'two machines cannot',
   })
+})
+
+t.test('a wrong option for several machines is refused before any is asked', async (t) => {
+  const refusals: [string[], string][] = [
+    [['--store', 'postgres://shop:secret@db/shop'], 'must not have the password'],
+    [['--store', 'postgres://shop@db/shop?password=secret'], '--store'],
+    [['--store', 'sqlite:shop.db'], 'must be a PostgreSQL'],
+    [['--allow-localhost', 'CACHE', '--virtual-ip', '10.0.0.100/24'], 'needs an address'],
+  ]
+  for (const [options, stderr] of refusals) {
+    const outcome = await aries(['setup', ...options], on('debian 13'))
+    t.match(outcome, { code: 2, stderr })
+    t.notMatch(outcome.stderr, 'secret')
+  }
 })

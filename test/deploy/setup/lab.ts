@@ -26,6 +26,7 @@ interface ServerInit {
   readonly login?: 'root' | 'sudo'
   /** The jump host. No other machine reaches port 22. */
   readonly behind?: Machine
+  readonly privateAddress?: string
 }
 
 /** It has the users root, `deploy` with sudo, and `guest`, who all accept the laptop's key. */
@@ -61,9 +62,15 @@ export class Lab {
   }
 
   /** Boots a further server, whose host key the laptop knows. */
-  async server({ firewall = true, login = 'root', behind }: ServerInit = {}): Promise<Server> {
+  async server({
+    firewall = true,
+    login = 'root',
+    behind,
+    privateAddress,
+  }: ServerInit = {}): Promise<Server> {
     const { work, image } = this.#init
     const machine = new Machine(work, FIRST_SERVER + this.#servers.length, image)
+    machine.privateAddress = privateAddress
     this.#servers.push(machine)
     const { address, root } = machine
     writeFileSync(join(root, 'etc/ssl/pebble.pem'), this.#authority.own)

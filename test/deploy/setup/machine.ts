@@ -21,6 +21,8 @@ export function startSwitch(): void {
 
 export class Machine extends Debian {
   readonly address: string
+  /** From the next boot on. Each is in a subnet of its own, and only machines that have one reach it. */
+  privateAddress: string | undefined
   readonly #number: number
   /** Keeps the network namespace. Each boot gets a new one, without the rules and addresses of the last. */
   #holder: ChildProcess | undefined
@@ -46,9 +48,12 @@ export class Machine extends Debian {
     await until('it has a network', () => readlinkSync(`/proc/${pid}/ns/net`) !== own)
     const n = this.#number
     const mac = `02:00:00:00:00:${n.toString(16).padStart(2, '0')}`
+    const inside = this.privateAddress
+      ? `ip address add ${this.privateAddress}/24 dev eth0; ip route add 10.0.0.0/16 dev eth0 src ${this.privateAddress}`
+      : ''
     sh(`ip link add name cable${n} type veth peer name eth0 address ${mac} netns ${pid}
       ip link set cable${n} master switch up
-      nsenter --target ${pid} --net sh -ec 'ip address add ${this.address}/24 dev eth0; ip link set eth0 up'`)
+      nsenter --target ${pid} --net sh -ec 'ip address add ${this.address}/24 dev eth0; ip link set eth0 up; ${inside}'`)
     await super.boot(pid)
   }
 

@@ -1,0 +1,136 @@
+/** The steps that only a cluster of several machines has, except those of its store. */
+import { formatAddress } from '../base/address.ts'
+import type { ClusterMap, FrontEntry, NodeEntry } from '../config/schema.ts'
+import { addressPortOf } from '../config/virtual-addresses.ts'
+import type { Store } from './cluster-facts.ts'
+import { membersOf } from './cluster-project.ts'
+import { KEY_FILE, MARK } from './facts.ts'
+import { PUT, type Step } from './steps.ts'
+import { AWAIT, STORE_PORT } from './store-steps.ts'
+
+const NODE = '/usr/lib/aries/libexec/node'
+
+/** The variables and private keys in /etc/aries come along. The cluster key is last, because it shows that the step has ended. */
+export const copyKeyStep = (source: string): Step => ({
+  name: 'key',
+  title: `copy the cluster key and the files of /etc/aries from ${source}`,
+  script: `read -r key; read -r files
+echo "$files" | base64 -d | tar -C /etc/aries -xp; sync -f /etc
+ln -sfn ${KEY_FILE} /etc/aries/aries.key
+echo "$key" | base64 -d | runuser -u aries -- sh -ec 'umask 027; cat > "$1.new"; sync "$1.new"; mv "$1.new" "$1"; sync /var/lib/aries' sh ${KEY_FILE}`,
+  args: [],
+  from: {
+    machine: source,
+    script: `runuser -u aries -- base64 -w 0 ${KEY_FILE}; echo
+tar -C /etc/aries -c --exclude ./set-up --exclude ./aries.key --exclude './store.password*' --exclude ./aries.yaml --exclude ./cluster.yaml . | base64 -w 0; echo`,
+  },
+})
+
+/** They only drop packets, so they open nothing that the user's rules close. */
+export function firewallOf(map: ClusterMap, host: string, { monitor, servers }: Store): string {
+  const members = membersOf(map)
+  const ports = members
+    .filter((member) => member.host === host)
+    .flatMap((member) => [
+      member.gossip,
+      member.admin,
+      ...('data' in member ? [member.data, member.ports ?? []] : [addressPortOf(member)]),
+    ])
+  if ([monitor, ...(servers ?? [])].includes(host)) ports.push(STORE_PORT)
+  const set = (items: readonly unknown[]): string => `{ ${[...new Set(items.flat())].join(', ')} }`
+  const table = 'inet aries_members'
+  const toServers = `add rule ${table} out ip daddr ${set(servers ?? [])} tcp dport ${STORE_PORT} tcp flags & (syn | ack) == syn`
+  return [
+    `add table ${table} { flags owner; }`,
+    `add chain ${table} in { type filter hook input priority filter; }`,
+    `add rule ${table} in iif lo accept`,
+    `add rule ${table} in ip saddr ${set(members.map((member) => member.host))} accept`,
+    `add rule ${table} in meta l4proto { tcp, udp } th dport ${set(ports)} drop`,
+    // pg_auto_failover 2.1 and 2.2 let the monitor's machine log in with a public password. Only users who know a better one may connect.
+    ...(host === monitor
+      ? [
+          `add chain ${table} out { type filter hook postrouting priority filter; }`,
+          `${toServers} meta skuid { root, postgres, aries } accept`,
+          `${toServers} drop`,
+        ]
+      : []),
+    '',
+  ].join('\n')
+}
+
+/** The table belongs to the running `nft`, so a reload of the user's firewall leaves it alone. */
+const FIREWALL_UNIT = `# Written by \`aries setup\`.
+[Unit]
+Description=Closes the ports of Aries' members and store to other machines
+Before=aries-postgres.service
+
+[Service]
+Environment=HOME=/dev/null
+ExecStart=/bin/sh -c '{ cat ${MARK}/firewall.nft; exec sleep infinity; } | { nft --interactive >/dev/null; kill $$$$; }'
+Restart=always
+
+[Install]
+WantedBy=multi-user.target
+`
+
+export const firewallStep = (rules: string): Step => ({
+  name: 'firewall',
+  title: 'close the ports of the members and the store to strangers',
+  script: `${PUT}; ${AWAIT}; rm -f ${MARK}/firewall
+put ${MARK}/firewall.nft "$1"; put /etc/systemd/system/aries-members.service "$2"
+systemctl daemon-reload; systemctl enable --quiet aries-members; systemctl restart aries-members
+is_closed() { [ "$(nft list table inet aries_members | grep -c ' drop$')" = "$(grep -c ' drop$' ${MARK}/firewall.nft)" ]; }
+await aries-members is_closed
+put ${MARK}/firewall "$1"`,
+  args: [rules, FIREWALL_UNIT],
+})
+
+/** A new member counts as started before it has fetched the release. */
+export const serveStep = (members: readonly (NodeEntry | FrontEntry)[]): Step => ({
+  name: 'serve',
+  title: `wait for ${members.map(({ id }) => id).join(' and ')} to serve`,
+  script: `${AWAIT}
+while [ $# -gt 0 ]; do
+  await "aries-*@$1.service" ${NODE} -e 'fetch(process.argv[1]).then(({ ok }) => process.exit(ok ? 0 : 1))' "$2"; shift 2
+done`,
+  args: members.flatMap(({ id, host, admin }) => [
+    id,
+    `http://${formatAddress(host, admin)}/readyz`,
+  ]),
+})
+
+/** A process cannot gain capabilities, so a front that runs has to stop for a moment. */
+export const capabilitiesStep = (): Step => ({
+  name: 'capabilities',
+  title: 'let the front hold virtual IPs',
+  script: `${PUT}; mkdir -p /etc/systemd/system/aries-front@.service.d
+put /etc/systemd/system/aries-front@.service.d/set-up.conf '[Service]
+AmbientCapabilities=CAP_NET_ADMIN CAP_NET_RAW
+CapabilityBoundingSet=CAP_NET_ADMIN CAP_NET_RAW
+RestrictAddressFamilies=AF_PACKET'
+systemctl daemon-reload; systemctl try-restart 'aries-front@*'
+put ${MARK}/capabilities ''`,
+  args: [],
+})
+
+/** Only the holder has something to do. It asks from the outside, once it has given the address away. */
+export const moveAddressStep = (
+  front: string,
+  addresses: readonly string[],
+  port: number,
+): Step => ({
+  name: 'virtual-ip',
+  title: `test that ${addresses.join(' and ')} can leave this machine`,
+  script: `${PUT}; ${AWAIT}; front=$1; port=$2; shift 2
+answers() { ${NODE} -e 'net.connect(process.argv[2], process.argv[1], process.exit); setTimeout(process.exit, 2000, 1)' "$1" "$port"; }
+is_here() { hostname -I | tr ' ' '\\n' | grep -qxF "$1"; }
+is_elsewhere() { ! is_here "$1" && answers "$1"; }
+trap '[ $? = 0 ] || echo "the network may not let machines announce addresses: docs/reference/high-availability.md" >&2' EXIT
+for address; do
+  await "aries-front@$front" answers "$address"
+  is_here "$address" || continue
+  ( trap 'aries undrain "$front" >/dev/null' EXIT; aries drain "$front" >/dev/null; await "aries-front@$front" is_elsewhere "$address" )
+done
+put ${MARK}/moved "$*"`,
+  args: [front, String(port), ...addresses],
+})

@@ -1,0 +1,189 @@
+import { execFileSync } from 'node:child_process'
+import t from 'tap'
+import { firewallOf } from '../../src/setup/cluster-steps.ts'
+import { type Facts, parseFacts } from '../../src/setup/facts.ts'
+import type { Link } from '../../src/setup/links.ts'
+import { planOf } from '../../src/setup/plan.ts'
+import { destinationsOf, mapOf, type Project, settingsOf } from '../../src/setup/project.ts'
+import type { Situation } from '../../src/setup/situation.ts'
+import { ownStore, shippedStore } from '../../src/setup/store-steps.ts'
+
+const build = { version: '0.10.0', hash: 'b', time: '2027-02' }
+const ONE: Project = {
+  config: { file: 'aries.yaml', text: 'listeners: [{ http: 0.0.0.0:80 }]\nssh: root@m1\n' },
+  map: {
+    file: 'cluster.yaml',
+    text: `cluster: shop
+epoch: 2
+nodes:
+  - id: n1 # mine
+    host: 127.0.0.1
+    gossip: 7101
+    data: 7201
+    admin: 7301
+fronts: [{ id: f1, host: 127.0.0.1, gossip: 7100, admin: 7300 }]
+`,
+  },
+}
+const STORE = shippedStore(['10.0.0.1', '10.0.0.2'], '10.0.0.3')
+const OWN_URL = 'postgres://shop@db.example/shop'
+
+const bare = (n: number, more = ''): Facts =>
+  parseFacts(
+    `${more}\nsystem debian 12\narch amd64\nsystemd\ndisk /var 9000000\naddresses 172.17.0.1 203.0.113.${n} 10.0.0.${n}\nnow 0`,
+    0,
+    0,
+  )
+const serving = (n: number, map: string, more = ''): Facts => ({
+  ...bare(n, `cluster shop\nkey\ndata\nrelease\npushes\n${more}`),
+  installed: build,
+  map,
+  units: [`aries-node@n${n}`, `aries-front@f${n}`].map((name) => ({
+    name,
+    isActive: true,
+    isEnabled: true,
+    build,
+  })),
+})
+const FIRST = serving(1, ONE.map.text, 'socket udp 0100007F:1BBD 7 aries-node@n1.service node')
+
+function plan(project: Project, all: readonly Facts[], more: Partial<Situation> = {}) {
+  const named = destinationsOf(settingsOf(project.config))
+  const machines = all.map((facts, i) => {
+    const destination = `root@m${i + 1}`
+    return { destination, facts, isNamed: named.includes(destination), addresses: [] }
+  })
+  const result = planOf({
+    project,
+    machines,
+    build,
+    domains: [],
+    dns: new Map(),
+    mayGoBack: false,
+    ...more,
+  })
+  for (const step of result.steps)
+    if ('script' in step) execFileSync('sh', ['-nc', `${step.script}\n${step.from?.script ?? ''}`])
+  return {
+    ...result,
+    names: result.steps.map(({ name, machine = '' }) => name + machine.slice(6)).join(' '),
+  }
+}
+
+const grown = plan(ONE, [FIRST, bare(2), bare(3)])
+function whole(n: number): Facts {
+  const facts = serving(
+    n,
+    grown.project.map.text,
+    'postgres-packages\npostgres-data\npostgres b\npostgres-up',
+  )
+  const firewall = firewallOf(mapOf(grown.project.map), `10.0.0.${n}`, STORE)
+  return { ...facts, shared: { ...facts.shared, store: STORE, storeInUse: STORE.url, firewall } }
+}
+const WHOLE = [1, 2, 3].map(whole)
+
+t.test('one machine grows to three, in the order that keeps it serving', async (t) => {
+  t.match(
+    grown.names,
+    'postgres3 postgres1 postgres2 standby3 copy-store1 cluster-file2 use-store2 cluster-file3 use-store3 start2 use-store1 cluster-file1 move-store1 start2 start3',
+  )
+  t.match(grown.project.config.text, 'ssh: [root@m1, root@m2, root@m3]\n')
+  t.match(mapOf(grown.project.map), {
+    epoch: 3,
+    nodes: [1, 2, 3].map((n) => ({ id: `n${n}`, host: `10.0.0.${n}`, ports: '7400-7499' })),
+    fronts: [1, 2, 3].map((n) => ({ id: `f${n}`, host: `10.0.0.${n}` })),
+  })
+  t.same(grown.entrances, ['203.0.113.1', '203.0.113.2', '203.0.113.3'])
+  t.equal(
+    plan(grown.project, [FIRST, bare(2), bare(3)]).names,
+    grown.names.replace('project project ', ''),
+  )
+  t.equal(plan(grown.project, WHOLE).names, '')
+})
+
+t.test('a further machine joins as a member, and all others learn of it first', async (t) => {
+  t.equal(
+    plan(grown.project, [...WHOLE, bare(4)]).names,
+    'project project mark4 passwords4 install4 key4 configure4 firewall1 firewall2 firewall3 firewall4 standby3 cluster-file2 cluster-file3 cluster-file4 use-store4 cluster-file1 start4 serve4',
+  )
+})
+
+t.test("any size may have the user's store, which no file of the project names", async (t) => {
+  t.equal(
+    plan(ONE, [FIRST], { storeUrl: OWN_URL }).names,
+    'new-passwords1 copy-store1 use-store1 move-store1',
+  )
+  const two = plan(ONE, [FIRST, bare(2)], { storeUrl: OWN_URL })
+  t.notMatch(two.names, /postgres|^$/)
+  t.notMatch(JSON.stringify(two.project), 'db.example')
+  const store = ownStore(OWN_URL)
+  const moved = { ...FIRST, shared: { ...FIRST.shared, store, storeInUse: store.url } }
+  t.equal(plan(ONE, [moved], { storeUrl: OWN_URL }).names, '')
+})
+
+t.test('a backup of several machines is restored onto one', async (t) => {
+  const backup = {
+    cluster: 'shop',
+    version: '0.10.0',
+    arch: 'x64',
+    takenAt: '2027-02-03T04:05:06Z',
+  }
+  const withAddress = plan(grown.project, WHOLE, { virtualIps: ['10.0.0.100'] }).project
+  const { project } = plan(withAddress, [bare(1)], { backup })
+  t.match(project.config.text, 'ssh: [root@m1]\n')
+  t.match(mapOf(project.map), {
+    epoch: 5,
+    nodes: { length: 1, 0: { host: '127.0.0.1' } },
+    virtualAddresses: undefined,
+  })
+})
+
+t.test('what would not be safe is refused', async (t) => {
+  const cases: [ReturnType<typeof plan>, RegExp][] = [
+    [plan(ONE, [FIRST, bare(2)]), /two machines cannot .* --store/],
+    [plan(ONE, [FIRST, bare(2), bare(2)]), /named twice/],
+    [plan(ONE, [FIRST, bare(2), bare(3, 'system debian 13')]), /same version of PostgreSQL/],
+    [plan(ONE, [FIRST, bare(2), bare(3, 'disk /var 1000000')]), /m3: the store needs 2 GiB/],
+    [plan(ONE, [FIRST, bare(2), bare(3, 'postgres-data')]), /set-up has not made/],
+    [plan(ONE, [FIRST, bare(2), bare(3, 'socket tcp 00000000:1CA4 7 x y')]), /TCP port 7332/],
+    [plan(ONE, [{ ...FIRST, installed: { ...build, hash: 'a' } }, bare(2), bare(3)]), /upgrade it/],
+    [plan(ONE, [FIRST], { virtualIps: ['10.0.0.100'] }), /needs several/],
+    [plan(grown.project, WHOLE, { virtualIps: ['10.0.0.2'] }), /is the address of a machine/],
+    [plan(grown.project, WHOLE, { storeUrl: OWN_URL }), /already have another store/],
+    [plan(grown.project, WHOLE.with(0, bare(1))), /m1: it has lost its part of the store/],
+    [plan(grown.project, WHOLE.with(2, bare(9))), /has n3 at 10.0.0.3, which none/],
+  ]
+  for (const [result, words] of cases)
+    t.match(result, { refusals: [words], names: /^$/ }, `${words}`)
+})
+
+t.test('the addresses follow from the test of each pair', async (t) => {
+  const linksIn = (network: string): Link[] =>
+    [1, 2, 3].flatMap((from) =>
+      [1, 2, 3].flatMap((to) =>
+        ['TCP', 'UDP', 'ping'].map((kind) => ({
+          from: `root@m${from}`,
+          to: `${network}.${to}`,
+          kind,
+          source: `${network}.${from}`,
+        })),
+      ),
+    )
+  const tested = (links: Link[]) => plan(ONE, [FIRST, bare(2), bare(3)], { links })
+  t.match(
+    tested([...linksIn('203.0.113'), ...linksIn('10.0.0')]).project.map.text,
+    'n3, host: 10.0.0.3',
+  )
+  t.match(tested(linksIn('203.0.113')).project.map.text, 'n3, host: 203.0.113.3')
+  t.match(
+    tested(linksIn('10.0.0').filter(({ to, kind }) => to + kind !== '10.0.0.2UDP')).refusals,
+    [
+      /m2: 10.0.0.1 and 10.0.0.3 cannot reach it at 10.0.0.2 by UDP;/,
+      /nftables: ip saddr \{ 10.0.0.1, 10.0.0.3 \}/,
+      /ufw allow from 10.0.0.1;/,
+    ],
+  )
+  t.match(tested(linksIn('10.0.0').map((link) => ({ ...link, source: '10.9.9.9' }))).refusals, [
+    /without NAT/,
+  ])
+})
