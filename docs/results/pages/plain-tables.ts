@@ -100,6 +100,13 @@ const COLUMNS = {
     deaths: 'hosts that died',
     failed: 'failed',
   },
+  page: {
+    member: 'the page of',
+    workers: 'open workers',
+    closed: 'without it, %',
+    cost: 'for the page, %',
+    othersCost: 'at another member, at most, %',
+  },
   unequal: { placement: 'placement', perSecond: 'requests a second', percent: '% of the last' },
   scaling: { kind: 'route', nodes: 'nodes', perSecond: 'requests a second', times: '× one node' },
   troubles: {
