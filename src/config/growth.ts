@@ -14,6 +14,9 @@ const SOCKET =
 const NO_SERVICE =
   /^(?:HOST|HOSTNAME|ASPNETCORE_URLS|(?:FLASK_RUN|UVICORN|NITRO|NUXT|HTTP|SERVER)_(?:HOST|ADDRESS)|ARIES_.*)$|(?:^|_)(?:BIND|LISTEN|NO_PROXY|ALLOWED|ORIGINS?|CORS|TRUSTED|CMD_ARGS)(?:_|$)/i
 
+export const namesLocalService = (value: string): boolean =>
+  LOOPBACK.test(value) || SOCKET.test(value)
+
 /**
  * Each refusal says what to change, and shows no value. `machine`: the variables of its environment file. `allowed`: the
  * variables that name a service which every machine has.
@@ -52,7 +55,7 @@ export function growthRefusals(
   const localRefusals = (values: Values, where: string): string[] =>
     Object.entries(isAnyMoving ? values : {})
       .filter(([name]) => !NO_SERVICE.test(name) && !allowed.includes(name))
-      .filter(([, value = '']) => LOOPBACK.test(value) || SOCKET.test(value))
+      .filter(([, value = '']) => namesLocalService(value))
       .map(
         ([name]) =>
           `${name} in ${where} names a service at localhost, which the other machines lack; give it an address that all machines reach, or add \`--allow-localhost ${name}\` if every machine has that service`,

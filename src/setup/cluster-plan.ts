@@ -107,10 +107,15 @@ export function clusterSteps(
   ]
 }
 
-export const portsOfStore = ({ store }: Layout, host: string): Port[] =>
-  postgres.rolesOf(store).some(([, each]) => each === host)
-    ? [{ transport: 'tcp', host: '0.0.0.0', port: postgres.STORE_PORT, purpose: 'store' }]
-    : []
+/** Another program at one of these would be in the way, or lose its clients to the firewall. */
+export function furtherPortsOf({ machines, store }: Layout, map: ClusterMap, host: string): Port[] {
+  return (machines.length > 1 ? steps.closedPortsOf(map, host, store) : []).map((port) => ({
+    transport: 'tcp',
+    host: '0.0.0.0',
+    port,
+    purpose: 'members',
+  }))
+}
 
 const keepersOf = ({ machines, store }: Layout): Placed[] =>
   postgres.rolesOf(store).map(([, host]) => machines.find((each) => each.host === host)!)

@@ -1,6 +1,7 @@
 /** The steps that only a cluster of several machines has, except those of its store. */
 import { formatAddress } from '../base/address.ts'
 import type { ClusterMap, FrontEntry, NodeEntry } from '../config/schema.ts'
+import { portsOf } from '../config/text/places.ts'
 import { addressPortOf } from '../config/virtual-addresses.ts'
 import type { Store } from './cluster-facts.ts'
 import { membersOf } from './cluster-project.ts'
@@ -26,26 +27,38 @@ tar -C /etc/aries -c --exclude ./set-up --exclude ./aries.key --exclude './store
   },
 })
 
-/** They only drop packets, so they open nothing that the user's rules close. */
-export function firewallOf(map: ClusterMap, host: string, { monitor, servers }: Store): string {
-  const members = membersOf(map)
-  const ports = members
+export function closedPortsOf(
+  map: ClusterMap,
+  host: string,
+  { monitor, servers = [] }: Store,
+): number[] {
+  const ofMembers = membersOf(map)
     .filter((member) => member.host === host)
-    .flatMap((member) => [
-      member.gossip,
-      member.admin,
-      ...('data' in member ? [member.data, member.ports ?? []] : [addressPortOf(member)]),
-    ])
-  if ([monitor, ...(servers ?? [])].includes(host)) ports.push(STORE_PORT)
-  const set = (items: readonly unknown[]): string => `{ ${[...new Set(items.flat())].join(', ')} }`
+    .flatMap((member) => {
+      if (!('data' in member)) return [member.gossip, member.admin, addressPortOf(member)]
+      const [first, last] = portsOf(member.ports) ?? [1, 0]
+      return [
+        member.gossip,
+        member.admin,
+        member.data,
+        ...Array.from({ length: last - first + 1 }, (_, i) => first + i),
+      ]
+    })
+  return [...new Set(ofMembers), ...([monitor, ...servers].includes(host) ? [STORE_PORT] : [])]
+}
+
+/** They only drop packets, so they open nothing that the user's rules close. */
+export function firewallOf(map: ClusterMap, host: string, store: Store): string {
+  const { monitor, servers = [] } = store
+  const set = (items: readonly unknown[]): string => `{ ${[...new Set(items)].join(', ')} }`
   const table = 'inet aries_members'
-  const toServers = `add rule ${table} out ip daddr ${set(servers ?? [])} tcp dport ${STORE_PORT} tcp flags & (syn | ack) == syn`
+  const toServers = `add rule ${table} out ip daddr ${set(servers)} tcp dport ${STORE_PORT} tcp flags & (syn | ack) == syn`
   return [
     `add table ${table} { flags owner; }`,
     `add chain ${table} in { type filter hook input priority filter; }`,
     `add rule ${table} in iif lo accept`,
-    `add rule ${table} in ip saddr ${set(members.map((member) => member.host))} accept`,
-    `add rule ${table} in meta l4proto { tcp, udp } th dport ${set(ports)} drop`,
+    `add rule ${table} in ip saddr ${set(membersOf(map).map((member) => member.host))} accept`,
+    `add rule ${table} in meta l4proto { tcp, udp } th dport ${set(closedPortsOf(map, host, store))} drop`,
     // pg_auto_failover 2.1 and 2.2 let the monitor's machine log in with a public password. Only users who know a better one may connect.
     ...(host === monitor
       ? [

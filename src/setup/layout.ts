@@ -1,5 +1,6 @@
 /** Which address each machine has in the cluster and where the store is, or why that cannot be. */
 import { isLoopback } from '../base/address.ts'
+import { namesLocalService } from '../config/growth.ts'
 import { sqliteFile } from '../config/store.ts'
 import { formatFile } from '../config/text/problems.ts'
 import type { Store } from './cluster-facts.ts'
@@ -135,6 +136,10 @@ function storeRefusals(
   if (noted && noted.url !== store.url && (isInUse || noted.monitor))
     return [
       'the machines already have another store; to leave it, restore a backup onto a bare machine, and add machines with --store',
+    ]
+  if (machines.length > 1 && namesLocalService(store.url))
+    return [
+      'the store is at localhost, which is another place on each machine; several need one that all of them reach',
     ]
   const written = settingsOf(config).store
   if (written !== undefined && sqliteFile(String(written)) === undefined && !isInUse)

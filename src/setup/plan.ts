@@ -5,7 +5,7 @@ import type { ClusterMap } from '../config/schema.ts'
 import { formatFile } from '../config/text/problems.ts'
 import { type Build, compareBuilds } from '../packaging/build.ts'
 import * as checks from './checks.ts'
-import { clusterSteps, clusterWarnings, entrancesOf, portsOfStore } from './cluster-plan.ts'
+import { clusterSteps, clusterWarnings, entrancesOf, furtherPortsOf } from './cluster-plan.ts'
 import { membersOf, withMachines, withOneMachine } from './cluster-project.ts'
 import { type Layout, layoutOf } from './layout.ts'
 import {
@@ -15,7 +15,6 @@ import {
   edited,
   mapOf,
   type Project,
-  type Settings,
   settingsOf,
 } from './project.ts'
 import * as restore from './restore.ts'
@@ -172,19 +171,21 @@ function machineRefusals(
   const { facts } = place
   return [
     ...checks.versionRefusals(facts, build, mayGoBack),
-    ...checks.portRefusals(facts, portsOf(settingsOf(project.config), place)),
+    ...checks.portRefusals(facts, portsOf(project, place)),
     ...(isSame(build, facts.installed) ? [] : checks.diskRefusals(facts)),
     ...checks.clockRefusals(facts),
   ]
 }
 
-function portsOf({ listeners }: Settings, { fronts, nodes, layout, host }: Place): checks.Port[] {
+function portsOf(project: Project, { fronts, nodes, layout, host }: Place): checks.Port[] {
+  const ofMembers = [...fronts, ...nodes].flatMap((member) => memberListens(member, '', []))
+  const further = layout && host ? furtherPortsOf(layout, mapOf(project.map), host) : []
   return [
-    ...(listeners ?? [])
+    ...(settingsOf(project.config).listeners ?? [])
       .flatMap((each) => addressOf(each) ?? [])
       .map((address) => ({ ...address, transport: 'tcp', purpose: 'listener' }) as const),
-    ...[...fronts, ...nodes].flatMap((member) => memberListens(member, '', [])),
-    ...(layout && host ? portsOfStore(layout, host) : []),
+    ...ofMembers,
+    ...further.filter(({ port }) => !ofMembers.some((each) => each.port === port)),
   ]
 }
 

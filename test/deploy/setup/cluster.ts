@@ -115,7 +115,13 @@ export async function isWhole(lab: Lab, monitor: Server): Promise<void> {
   const hasStandby = async () =>
     (await monitor.try(`${PSQL} -p 7332 pg_auto_failover -c '${query}'`)).stdout === '2\n'
   await until('the store has its standby', hasStandby, 120_000)
-  const isClean = async () => Boolean(await lab.laptop.run('aries status --check'))
+  const isClean = async (): Promise<boolean> => {
+    const status = await lab.laptop.run('aries status')
+    // For some minutes, it tells of the limits that a power cut has reached.
+    const warnings = status.split('WARNINGS\n')[1]?.replaceAll(/.* was reached .*/g, '')
+    if (warnings?.trim() || !/ (\d+) members, \1 ready/.test(status)) throw new Error(status)
+    return true
+  }
   await until('the status has no warning', isClean, 90_000)
 }
 

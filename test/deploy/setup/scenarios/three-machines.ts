@@ -1,6 +1,13 @@
 /** A cluster begins with three machines, gets a fourth, and is restored onto one. */
 import type { Test } from 'tap'
-import { failsNoRequest, initProduct, isWhole, setUp, withJournals } from '../cluster.ts'
+import {
+  failsNoRequest,
+  initProduct,
+  isWhole,
+  setUp,
+  withClients,
+  withJournals,
+} from '../cluster.ts'
 import type { Lab } from '../lab.ts'
 
 export default async (t: Test, lab: Lab): Promise<void> => {
@@ -19,7 +26,12 @@ export default async (t: Test, lab: Lab): Promise<void> => {
 
     const count = Number(await lab.get(`http://${d.address}/counter/a`))
     await laptop.run('echo secret | aries backup --output ../shop.backup')
-    await Promise.all([a, b, c, d].map((server) => server.cutPower()))
+    const { gapsMs } = await withClients(b.address, () => c.cutPower(), 1_000)
+    t.ok(
+      gapsMs.commands <= 6_000,
+      `without the monitor's machine, clients wait ${JSON.stringify(gapsMs)} ms`,
+    )
+    await Promise.all([a, b, d].map((server) => server.cutPower()))
     await laptop.run(`echo secret | aries setup ${e.login} --restore ../shop.backup`)
     t.equal(
       Number(await lab.get(`http://${e.address}/counter/a`)),
