@@ -33,7 +33,8 @@ function newHistory() {
     const meter = meters.route(row)
     for (let i = 0; i < times; i++) {
       meter.began()
-      if (status === 499) meter.leftWaiting(path, ms, shards.countedMs)
+      if (status === 499)
+        meter.leftWaiting(path, ms, shards.countedMs, { answeredMs: shards.countedMs })
       else meter.responded(status, path, ms, shards.countedMs)
       meter.ended(status, 0, 0, ms)
     }
@@ -111,6 +112,16 @@ t.test('long polls that only their clients end are no failure', async (t) => {
     pass(4)
   }
 })
+
+t.test(
+  'patient clients give up at a server that hangs, although another one answers',
+  async (t) => {
+    const meter = new Meters().route('/a')
+    meter.responded(200, '/a', 3, 40_000)
+    t.ok(meter.leftWaiting('/a', 30_000, 40_000, { answeredMs: 10_000 }))
+    t.notOk(meter.leftWaiting('/a', 30_000, 40_000, { answeredMs: 40_000 }))
+  },
+)
 
 t.test('the polls of a site do not hide that its pages hang', async (t) => {
   const { pass, serve, failing } = newHistory()

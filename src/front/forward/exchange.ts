@@ -615,8 +615,9 @@ export class Exchange implements AttemptHandler, FileHandler, StepExchange, Body
     const { meter } = this.#steps
     const waitedMs = this.#client.body.ended ? (this.#halfClosedMs ?? this.ageMs) : undefined
     const leftMs = this.#startedMs + (waitedMs ?? 0)
-    if (this.#status === 0 && meter?.leftWaiting(this.head.path, waitedMs, leftMs) === true)
-      this.#attempt?.target.meter?.gaveUp()
+    const target = this.#attempt?.target.meter
+    if (this.#status === 0 && meter?.leftWaiting(this.head.path, waitedMs, leftMs, target) === true)
+      target?.gaveUp()
     this.#stop()
     this.#close(499)
   }

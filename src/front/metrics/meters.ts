@@ -1,6 +1,7 @@
 /** What a shard counts its requests with. A request adds to plain numbers and allocates nothing. */
 import type { RouteKind } from '../../admin/request-detail.ts'
 import { nameOfRow, OTHERS, UNROUTED } from '../../admin/traffic-info.ts'
+import { cachedNowMs } from '../../net/time.ts'
 import type { OptionField } from '../../route/options/list.ts'
 import { type Outcome, SAMPLES_PER_ROUND, Sampler } from '../../sickness/sampler.ts'
 import {
@@ -77,9 +78,15 @@ export class RouteMeter {
   }
 
   /** The client has left before the response began. Returns whether it has given up. `waitedMs`: undefined if it was still sending. */
-  leftWaiting(path: string, waitedMs: number | undefined, nowMs: number): boolean {
+  leftWaiting(
+    path: string,
+    waitedMs: number | undefined,
+    nowMs: number,
+    target?: Pick<TargetMeter, 'answeredMs'>,
+  ): boolean {
     this.values[ROUTE.leftWaiting]! += 1
-    if (waitedMs === undefined || !this.#waits.left(path, waitedMs, nowMs)) return false
+    const targetMs = target?.answeredMs ?? -Infinity
+    if (waitedMs === undefined || !this.#waits.left(path, waitedMs, nowMs, targetMs)) return false
     this.values[ROUTE.gaveUp]! += 1
     return true
   }
@@ -105,6 +112,7 @@ export class RouteMeter {
 export class TargetMeter {
   readonly values = new Float64Array(TARGETS.length)
   readonly sampler = new Sampler()
+  answeredMs = -Infinity
 
   /** An attempt to send a request or a raw connection begins. `attemptEnded` always follows. */
   attemptStarted(): void {
@@ -118,6 +126,7 @@ export class TargetMeter {
 
   /** A response head arrived, `ms` after the request was sent. */
   answered(status: number, ms: number): void {
+    this.answeredMs = cachedNowMs()
     countClass(this.values, TARGET['1xx'], status)
     observe(this.values, TARGET.responseTime, ms)
   }

@@ -34,10 +34,10 @@ export class UsualWaits {
     if (waitedMs >= PATIENT_MS) this.#countLate(shapeOf(path), waitedMs)
   }
 
-  /** A client has left before the response began. Returns whether it has given up. */
-  left(path: string, waitedMs: number, nowMs: number): boolean {
+  /** A client has left before the response began. Returns whether it has given up. `targetMs`: when its target last answered. */
+  left(path: string, waitedMs: number, nowMs: number, targetMs: number): boolean {
     const shape = shapeOf(path)
-    if (waitedMs >= POLL.ms && this.#mayBePoll(shape, nowMs - waitedMs)) {
+    if (waitedMs >= POLL.ms && this.#mayBePoll(shape, nowMs - waitedMs, targetMs)) {
       this.#ends += 1
       this.#countLate(shape, waitedMs, nowMs)
       return false
@@ -48,11 +48,11 @@ export class UsualWaits {
     return this.#hasty >= HASTY.clients && nowMs - this.#hastySinceMs >= HASTY.forMs
   }
 
-  /** A long wait shows trouble only if a route that was quick has stopped answering. */
-  #mayBePoll(shape: string, beganMs: number): boolean {
+  /** A long wait shows trouble only at a route that was quick, if the route or the target has stopped answering. */
+  #mayBePoll(shape: string, beganMs: number, targetMs: number): boolean {
     return (
       this.#respondedMs === -Infinity ||
-      this.#respondedMs > beganMs + PATIENT_MS ||
+      Math.min(this.#respondedMs, targetMs) > beganMs + PATIENT_MS ||
       beganMs - (this.#slowPaths.get(shape) ?? -Infinity) < POLL.knownMs ||
       this.#isOftenLonger(shape, 0)
     )
