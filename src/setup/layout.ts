@@ -47,6 +47,15 @@ export function layoutOf(situation: Situation, project: Project): Layout | strin
       "two machines cannot keep a store that survives the loss of either, since neither can tell the other's death from a cut cable; name three, or bring a PostgreSQL with --store. If the project's machine only has a new address, edit `ssh` in its configuration",
     ]
 
+  // The firewalls would shut out the machines that a colleague has added.
+  const ahead = machines.find(
+    ({ facts }) => facts.map && mapOf({ ...project.map, text: facts.map }).epoch > map.epoch,
+  )
+  if (ahead)
+    return [
+      `${ahead.destination} has a later cluster file than ${formatFile(project.map.file)}; get the files that set-up has changed from your repository`,
+    ]
+
   const virtual = [...virtualIpsOf(map), ...virtualIps]
   const candidates = machines.map(({ destination, facts: { addresses } }, i): Candidate => {
     const own = members.find(

@@ -149,6 +149,7 @@ t.test('what would not be safe is refused', async (t) => {
     [plan(ONE, [{ ...FIRST, installed: { ...build, hash: 'a' } }, bare(2), bare(3)]), /upgrade it/],
     [plan(ONE, [FIRST, bare(2, 'socket tcp 00000000:1D1F 7 x y'), bare(3)]), /TCP port 7455/],
     [plan(ONE, [FIRST, bare(2)], { storeUrl: 'postgres://shop@localhost/shop' }), /at localhost/],
+    [plan(ONE, WHOLE.slice(0, 1)), /has a later cluster file/],
     [plan(ONE, [FIRST], { virtualIps: ['10.0.0.100'] }), /needs several/],
     [plan(grown.project, WHOLE, { virtualIps: ['10.0.0.2'] }), /is the address of a machine/],
     [plan(grown.project, WHOLE, { storeUrl: OWN_URL }), /already have another store/],
