@@ -64,7 +64,7 @@ class TestNode {
     events.ready({ id, host: '127.0.0.1' })
   }
 
-  endNewest(end?: { wasKilled: boolean }): void {
+  endNewest(end?: { wasKilled: boolean; isDone?: boolean }): void {
     const { id, events } = this.started.at(-1)!
     if (end) events.failed({ id, end: { how: 'has ended', output: '', ...end } })
     events.gone({ id })
@@ -102,6 +102,24 @@ await t.test('a kill counts as a crash of new code when the copy has ended befor
     if (isReadyAgain) node.readyNewest()
     node.endNewest({ wasKilled: isReadyAgain })
     t.equal(rollout.crashes.new.length, 1, isReadyAgain ? 'a second kill' : 'a failed start')
+  }
+})
+
+await t.test('an end with code 0 is a crash only if it comes early', async (t) => {
+  const node = new TestNode()
+  const rollout = node.beginDeploy()
+  for (const [ms, crashes] of [
+    [30_000, 0],
+    [10_000, 1],
+  ] as const) {
+    node.readyNewest()
+    await node.pass(ms)
+    const { length } = node.started
+    node.endNewest({ wasKilled: false, isDone: true })
+    await node.pass(1_000)
+    t.equal(node.started.length, length + 1, 'the copy starts again')
+    t.equal(rollout.crashes.new.length, crashes)
+    t.equal(node.copies.restarts.get('web')?.all ?? 0, crashes)
   }
 })
 

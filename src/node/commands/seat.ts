@@ -15,6 +15,8 @@ const CRASH_PAUSE_MS_MAX = 1_000
 const RESTART_TIMES = { firstMs: 100, maxMs: 10_000, stableMs: 10_000 }
 /** Each failed start doubles the time for the next, up to this factor, so that a slow machine gets its copy at last. */
 const PATIENCE_MAX = 16
+/** Consumers of queues end by design after some time or work. An earlier end with code 0 may be an error that was only logged. */
+const DONE_MS_MIN = 30_000
 
 export interface SeatDeps {
   readonly runner: CopyRunner
@@ -163,6 +165,10 @@ export class Seat {
 
   #onFailed(copy: Copy, end: CopyEnd, hasHung = false): void {
     const nowMs = this.#deps.clock.nowMs()
+    if (end.isDone && nowMs - copy.beganMs >= DONE_MS_MIN) {
+      copy.state = 'stopping'
+      return
+    }
     const wasReady = copy.state === 'ready'
     const ranMs = copy.watch.hasServed ? Number.POSITIVE_INFINITY : nowMs - copy.beganMs
     const pauseMs = this.#backoff.delayMs(wasReady ? ranMs : 0)

@@ -53,6 +53,8 @@ export class CopyProcess {
   /** And no firewall of Aries closes its port. */
   #isOpen = false
   #isKilled = false
+  /** It is a background process, and ready. */
+  #isWorking = false
 
   constructor(deps: CopyProcessDeps, start: CopyStart) {
     this.#deps = deps
@@ -104,8 +106,10 @@ export class CopyProcess {
     this.#deps.events.started({ id, pid: program.pid, port: this.port })
     void program.exited.then(({ exitCode, signal, cause }) => {
       const how = signal === null ? `ended with code ${exitCode}` : `was ended by ${signal}`
-      const hint = exitCode === 0 ? 'the command must stay in the foreground' : cause
-      this.#fail(hint ? `${how}; ${hint}` : how, signal === 'SIGKILL' || exitCode === KILLED_CODE)
+      const isDone = exitCode === 0 && this.#isWorking
+      const hint = exitCode === 0 && !isDone ? 'the command must stay in the foreground' : cause
+      const wasKilled = signal === 'SIGKILL' || exitCode === KILLED_CODE
+      this.#fail(hint ? `${how}; ${hint}` : how, wasKilled, isDone)
     })
     // The watch ends with an error when the copy is stopped.
     this.#watch().catch(() => undefined)
@@ -166,6 +170,7 @@ export class CopyProcess {
     const { signal } = this.#over
     if (this.#start.config.isBackground) {
       await sleep(BACKGROUND_READY_MS, undefined, { signal })
+      this.#isWorking = true
       return this.#deps.events.ready({ id: this.#start.id, host: '' })
     }
     const host = await this.#untilReady()
@@ -223,9 +228,9 @@ export class CopyProcess {
     this.#isOpen = isOpen
   }
 
-  #fail(how: string, wasKilled = false): void {
+  #fail(how: string, wasKilled = false, isDone = false): void {
     if (this.#over.signal.aborted) return
-    const end = { how, output: this.#output.last, wasKilled }
+    const end = { how, output: this.#output.last, wasKilled, isDone }
     this.#output.remark(`the copy ${how}`)
     this.#deps.events.failed({ id: this.#start.id, end })
     this.stop()

@@ -38,6 +38,8 @@ export interface CopyEnd {
   readonly output: string
   /** Something else than its own code has ended it, such as an operator. */
   readonly wasKilled: boolean
+  /** It is a background process, and has ended with code 0. */
+  readonly isDone?: boolean
 }
 
 export interface CopyEvents {
