@@ -40,7 +40,9 @@ export class CommandRollout {
 
   /** The recent requests of the old code that will not run beside the new code. */
   get pasts(): Tally[] {
-    const alone = this.#old.filter(({ name }) => this.#copies.stopsFirst(name))
+    const alone = this.#old.filter(
+      ({ name, config }) => !config.isBackground && this.#copies.stopsFirst(name),
+    )
     return alone.map((old) => ({ ...old.past, name: old.among(this.#next.codes)!.name }))
   }
 

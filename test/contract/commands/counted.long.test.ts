@@ -65,10 +65,9 @@ await t.test('a push of another count restarts nothing, and runs no migration', 
 
 await t.test('a trial says what it cannot judge, and undoes code that crashes', async (t) => {
   code('v2')
-  t.match(await run('push', '--trial', '2s'), {
-    code: 0,
-    text: /judged only the crashes and the memory of clock, mailer/,
-  })
+  const pushed = await run('push', '--trial', '2s')
+  t.match(pushed, { code: 0, text: /judged only the crashes and the memory of clock, mailer/ })
+  t.notMatch(pushed.text, 'requests to the command clock')
   code('v3', `if (command === 'clock') setTimeout(() => process.exit(7), 500)`)
   t.match(await run('push', '--trial', '0'), { code: 1, text: /command clock ended with code 7/ })
   await shop.settled(4)
