@@ -5,7 +5,7 @@
 import type { World } from '../../base/world.ts'
 import { choose } from '../../placement/choose.ts'
 import type { Candidate, Demand } from '../../placement/types.ts'
-import { allows, type Claim, freeIndexes, move, type Self, type Wish } from './claims.ts'
+import { allows, type Claim, freeIndexes, givesAway, move, type Self, type Wish } from './claims.ts'
 
 /** What a copy is expected to use. */
 const DEMAND: Demand = { cpu: 0.25, memoryBytes: 2 ** 27, requests: 0, connections: 0, workers: 0 }
@@ -71,7 +71,7 @@ export class Taker {
       // A copy that no good node takes is better off on a drained, sick or full node than nowhere.
       if (index !== undefined && (chosen ?? self.node) === self.node)
         claims = [...claims, { command, index, node: self.node, sinceMs: self.wallMs }]
-      else if (moving && chosen === self.node && !self.isLeaving)
+      else if (moving && chosen === self.node && !givesAway(wish, self))
         claims = move(claims, moving, chosen)
     }
     return claims

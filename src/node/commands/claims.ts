@@ -37,6 +37,8 @@ export interface Wish {
   readonly pin: readonly string[] | undefined
   /** Two copies must never run at once. */
   readonly isSingle: boolean
+  /** Its copies do not start on this node. */
+  readonly isUnfit?: boolean | undefined
   /** The indexes of the copies on this node: all, also those that start or stop, and those that are ready. */
   readonly busy: readonly number[]
   readonly ready: readonly number[]
@@ -70,6 +72,11 @@ export function settle(claims: readonly Claim[], wishes: readonly Wish[], self: 
   })
 }
 
+/** Whether other nodes should have the copies of the command. */
+export function givesAway(wish: Wish | undefined, self: Self): boolean {
+  return self.isLeaving || wish?.isUnfit === true
+}
+
 function handOver({ command, index, next }: Claim, { wallMs }: Self): Claim[] {
   return next ? [{ command, index, node: next, sinceMs: wallMs }] : []
 }
@@ -80,7 +87,7 @@ function fits({ index }: Claim, wish: Wish | undefined, { node }: Self): wish is
 
 /** With `start-first`, the target has started its copy beside that of the holder. */
 function asTarget(claim: Claim, wish: Wish | undefined, self: Self): Claim[] {
-  if (!fits(claim, wish, self) || self.isLeaving) return [{ ...claim, next: undefined }]
+  if (!fits(claim, wish, self) || givesAway(wish, self)) return [{ ...claim, next: undefined }]
   return !claim.life && wish.ready.includes(claim.index) ? handOver(claim, self) : [claim]
 }
 
@@ -91,7 +98,7 @@ function asHolder(claim: Claim, wish: Wish | undefined, self: Self): Claim[] {
   if (!wish?.busy.includes(index) && (next || !isFitting)) return handOver(claim, self)
   // A copy also becomes single when its `count` falls to 1.
   const hasSingle = wish?.isSingle && (life === self.life || wish.ready.includes(index))
-  const isLeaving = self.isLeaving || !isFitting || undefined
+  const isLeaving = givesAway(wish, self) || !isFitting || undefined
   return [{ ...claim, life: hasSingle ? self.life : undefined, isLeaving }]
 }
 

@@ -18,6 +18,8 @@ const PERIOD_MS = 300_000
 const CRASHES_MAX = 20
 /** So many recent crashes get a warning. */
 const CRASHES_WARNED = 3
+/** After so many failed starts in a row, the fault may be that of the machine. For a time, other nodes then get the copies. */
+const UNFIT = { failedStarts: 6, forMs: 60_000 }
 
 export interface CommandPlace {
   readonly node: string
@@ -60,6 +62,7 @@ export class CommandCode {
   #seen: Config
   #periods = [noTurns(), noTurns()] as const
   #periodMs: number
+  #unfitMs = Number.NEGATIVE_INFINITY
 
   constructor(deps: SeatDeps, { node, isDev }: CommandPlace, source: CodeSource) {
     const { config, generation, all, isNew } = source
@@ -92,6 +95,12 @@ export class CommandCode {
     return this.seats.every(({ hasBeenReady, isWanted }) => hasBeenReady || !isWanted)
   }
 
+  /** Whether its copies do not start on this node. */
+  get isUnfit(): boolean {
+    const isRecent = this.#deps.clock.nowMs() - this.#unfitMs < UNFIT.forMs
+    return isRecent && !this.seats.some(({ isReady }) => isReady)
+  }
+
   /** For the same code with new copies. */
   get source(): CodeSource {
     return { ...this.#source, config: this.config, isNew: false }
@@ -99,6 +108,8 @@ export class CommandCode {
 
   /** Adds the missing seats, and removes those that are no longer wanted and empty. `claimed`: the indexes that the node has. */
   arrange(claimed: readonly number[]): void {
+    if (this.seats.some(({ failedStarts }) => failedStarts >= UNFIT.failedStarts))
+      this.#unfitMs = this.#deps.clock.nowMs()
     const indexes = new Set(this.#indexes(claimed))
     for (const seat of this.seats) seat.isWanted = indexes.delete(seat.index)
     const added = Array.from(

@@ -143,6 +143,7 @@ export class Copies {
           count: Math.max(0, ...leading.map(({ config }) => config.count!)),
           pin: newest?.config.pin,
           isSingle: codes.some((code) => code.isSingle && (code === newest || code.hasCopies)),
+          isUnfit: newest?.isUnfit,
           busy: seats.flatMap(({ copy, index }) => (copy ? index : [])),
           ready: seats.flatMap(({ isReady, index }) => (isReady ? index : [])),
         }

@@ -55,6 +55,8 @@ export class Seat {
   /** Set while the last start has failed. */
   failure: CopyEnd | undefined
   hasBeenReady = false
+  /** In a row. */
+  failedStarts = 0
   /** False: the command has fewer copies now, or this one moves to another node. */
   isWanted = true
   readonly #deps: SeatDeps
@@ -147,6 +149,7 @@ export class Seat {
         if (copy.state !== 'starting') return
         Object.assign(copy, { state: 'ready', host, delay: undefined })
         this.failure = undefined
+        this.failedStarts = 0
         this.hasBeenReady = true
         log.info({ copy: copy.pid, port: copy.port }, 'a copy of the command is ready')
         onChange()
@@ -179,6 +182,7 @@ export class Seat {
     this.#deps.onRestart(hasHung)
     if (!wasReady) {
       this.failure = end
+      this.failedStarts++
       this.#patience = Math.min(PATIENCE_MAX, 2 * this.#patience)
     }
     // One kill may be an accident. Further kills come from the code, as when it uses up the memory.
