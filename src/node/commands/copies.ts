@@ -82,8 +82,8 @@ export class Copies {
   readonly #replaced = new Set<CommandCode>()
   /** Set while the node is drained: the first version of the list that says so, and the commands that have left. */
   #drain: { readonly version: number; readonly left: Set<string> } | undefined
-  /** `leaving` is like a drain. From `ending` on, no copy is wanted. */
-  #phase: 'new' | 'running' | 'leaving' | 'ending' = 'new'
+  /** `leaving` is like a drain. From `serving-only` on, no background process is wanted, and from `ending` on, no copy. */
+  #phase: 'new' | 'running' | 'leaving' | 'serving-only' | 'ending' = 'new'
   /** When a planned stop began. */
   #leftMs: number | undefined
   #deadlineMs = Number.POSITIVE_INFINITY
@@ -210,6 +210,7 @@ export class Copies {
     const { name } = code
     const { accepted, next } = this
     if (this.#phase === 'ending' || this.#drain?.left.has(name)) return false
+    if (this.#phase === 'serving-only' && code.config.isBackground) return false
     if (this.#replaced.has(code)) return !this.stopsFirst(name)
     const [old, fresh] = [code.among(accepted.codes), code.among(next?.codes)]
     if (code !== old && code !== fresh) return false
@@ -307,8 +308,14 @@ export class Copies {
 
   /** Resolves when all copies have ended. `isHurried`: their responses get only some seconds. */
   async end(isHurried: boolean): Promise<void> {
-    if (this.#phase === 'leaving' && !isHurried)
+    if (this.#phase === 'leaving' && !isHurried) {
       await Promise.all([this.untilKnown(), this.#untilHandedOver()])
+      // A background process may need long for its last work, and the last server must not be down meanwhile.
+      if (this.#phase === 'leaving') this.#phase = 'serving-only'
+      await this.until(
+        () => !this.all.some(({ config, hasCopies }) => config.isBackground && hasCopies),
+      )
+    }
     this.#phase = 'ending'
     if (isHurried) this.#deadlineMs = this.#deps.clock.nowMs() + HURRIED_MS
     await this.until(() => !this.all.some(({ hasCopies }) => hasCopies))
