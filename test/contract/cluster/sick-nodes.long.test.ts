@@ -70,6 +70,21 @@ async function areOffN1(): Promise<void> {
   for (const room of roomsOfN1) await room.shows('node', /n[23]/)
 }
 
+/** The nodes of the ready copies. */
+async function mailersRunOn(nodes: RegExp): Promise<void> {
+  await until(`the mailers run on ${nodes}`, async () => {
+    const rows = (await command('ps')).stdout.matchAll(/^mailer +(\w+) +ready/gm)
+    return nodes.test(Array.from(rows, ([, node]) => node).join())
+  })
+}
+
+// All nodes run by now, so each takes a copy.
+const commands = { mailer: { command: 'sleep 600', count: 3 } }
+writeFileSync(
+  cluster.configFile,
+  stringify({ ...parse(readFileSync(cluster.configFile, 'utf8')), commands }),
+)
+await mailersRunOn(/^n1,n2,n3$/)
 for (const worker of [...rooms, pinned]) await eventually('it is open', () => worker.add())
 await spread()
 const guest = await roomsOfN1[0]!.connect()
@@ -102,6 +117,7 @@ t.test('by default it hands over its workers, but keeps those that are pinned', 
   writeFileSync(cluster.configFile, stringify(config))
   await becomes('out')
   await areOffN1()
+  await mailersRunOn(/^n2,n[23],n3$/)
   guest.say('a')
   t.same(await guest.hears(1), ['1:a'], 'a WebSocket has stayed open')
   t.equal(await pinned.add(), 2)
