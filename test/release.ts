@@ -14,6 +14,7 @@ import { whyNoContainers } from './deploy/containers/programs.ts'
 import { whyNoDebian } from './deploy/debian.ts'
 import { whyNoPrograms } from './deploy/programs/needs.ts'
 import { noBrowser } from './helpers/browser.ts'
+import { mayMakeMachines } from './helpers/machines.ts'
 import { until } from './helpers/until.ts'
 import type { Area } from './run/inputs.ts'
 import type { Program } from './run/units.ts'
@@ -66,6 +67,12 @@ const CHECKS: Record<string, Check> = {
     reads: [],
     whyNot: whyNoPrograms,
     run: script('test:programs'),
+  },
+  product: {
+    about: 'a whole product runs from its Procfile on three machines, which die in turn',
+    reads: [],
+    whyNot: () => !mayMakeMachines() && 'needs network namespaces',
+    run: script('test:product'),
   },
   push: {
     about: 'the production guide on four machines under real systemd',

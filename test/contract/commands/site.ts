@@ -24,21 +24,29 @@ export interface Member {
   readonly processes?: { role: string; pid: number; port: number }[]
 }
 
+interface Members {
+  /** The members of each machine, with at most one front and one node. */
+  readonly layout: readonly (readonly string[])[]
+  readonly env: Record<string, string>
+}
+
 export class Site {
   readonly fleet: Fleet
   readonly machines: Machines
   readonly #store: string
+  readonly #members: Members
+  readonly #dead = new Set<number>()
 
-  private constructor(fleet: Fleet, machines: Machines, store: string) {
+  private constructor(fleet: Fleet, machines: Machines, store: string, members: Members) {
+    this.#members = members
     this.fleet = fleet
     this.machines = machines
     this.#store = store
   }
 
-  /** `layout`: the members of each machine, with at most one front and one node. */
   static async open(
     t: ConstructorParameters<typeof Fleet>[0],
-    layout: readonly (readonly string[])[],
+    layout: Members['layout'],
     env: Record<string, string> = {},
   ): Promise<Site> {
     const machines = await Machines.start(layout.length)
@@ -47,9 +55,19 @@ export class Site {
       await postgres.stop()
       await machines.stop()
     })
+    return Site.on(t, machines, postgres.url, { layout, env })
+  }
+
+  /** With machines and a store that exist. */
+  static async on(
+    t: ConstructorParameters<typeof Fleet>[0],
+    machines: Machines,
+    store: string,
+    { layout, env }: Members,
+  ): Promise<Site> {
     const fleet = new Fleet(t)
     const members = layout.flatMap((ids, i) =>
-      ids.map((id) => ({ id, i, host: machines.address(i), isFront: id.startsWith('f') })),
+      ids.map((id) => ({ id, host: machines.address(i), isFront: id.startsWith('f') })),
     )
     const ports = `${PORTS.first}-${PORTS.last}`
     const cluster = stringify({
@@ -65,25 +83,38 @@ export class Site {
     fleet.write({ 'config/cluster.yaml': cluster })
     for (const i of layout.keys()) {
       fleet.setUp(`m${i}`, {
-        'aries.yaml': `keyFile: ./key\nencryption: required\nreleases: { folder: ../var }\nstore: ${postgres.url}\n`,
+        'aries.yaml': `keyFile: ./key\nencryption: required\nreleases: { folder: ../var }\nstore: ${store}\n`,
         'cluster.yaml': cluster,
         key: `${KEY}\n`,
       })
       chmodSync(join(fleet.root, `m${i}/etc/key`), 0o600)
     }
+    const site = new Site(fleet, machines, store, { layout, env })
+    await Promise.all(layout.map((_, i) => site.boot(i)))
+    return site
+  }
+
+  /** Starts the members of a machine. */
+  async boot(i: number): Promise<void> {
+    const { fleet, machines } = this
+    const { layout, env } = this.#members
+    const wrapper = [...machines.on(i), ...WITHOUT_PRIVILEGES]
+    machines.mend(i)
     await Promise.all(
-      members.map(({ id, i, host, isFront }) =>
-        fleet.start(
-          `m${i}`,
-          id,
-          `${host}:${isFront ? 7300 : 7301}`,
-          env,
-          [...machines.on(i), ...WITHOUT_PRIVILEGES],
-          isFront ? ['--supervise'] : [],
-        ),
-      ),
+      layout[i]!.map((id) => {
+        const isFront = id.startsWith('f')
+        const admin = `${machines.address(i)}:${isFront ? 7300 : 7301}`
+        return fleet.start(`m${i}`, id, admin, env, wrapper, isFront ? ['--supervise'] : [])
+      }),
     )
-    return new Site(fleet, machines, postgres.url)
+    this.#dead.delete(i)
+  }
+
+  /** The machine closes none of its connections. */
+  async cutPower(i: number): Promise<void> {
+    this.#dead.add(i)
+    this.machines.cut(i)
+    await this.fleet.cutPower(...this.#members.layout[i]!)
   }
 
   /** The address of the first machine. */
@@ -96,10 +127,9 @@ export class Site {
   }
 
   configure(settings: Record<string, unknown>, heuristics: 'none' | 'all' = 'none'): void {
-    const { host, username, pathname } = new URL(this.#store)
     const all = {
       // A release must not have the password, so the machines replace this setting.
-      store: `postgres://${username}@${host}${pathname}`,
+      store: this.#store.replace(/:[^:@]*@/, '@'),
       gossip: { preset: 'lan' },
       front: { shards: 1, shedLagMs: '1m', connectTimeoutMs: '1m' },
       host: { spare: false, leaseMs: '10s' },
@@ -118,9 +148,10 @@ export class Site {
     address('add')
   }
 
-  /** Runs a command as the operator of the first machine. */
+  /** Runs a command as the operator of the first machine that runs. */
   aries(...args: string[]): Promise<Outcome> {
-    return aries(args, { cwd: join(this.fleet.root, 'm0/etc') })
+    const i = this.#members.layout.findIndex((ids, each) => ids[0] && !this.#dead.has(each))
+    return aries(args, { cwd: join(this.fleet.root, `m${i}/etc`) })
   }
 
   async status(): Promise<Member[]> {
