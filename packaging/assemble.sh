@@ -28,4 +28,5 @@ cp "$payload/LICENSES" "$1/usr/share/doc/aries/copyright"
 
 sed -i "1a Installed-Size: $(du -sk --apparent-size "$1" | cut -f 1)" "$1/DEBIAN/control"
 chmod -R u+w,go=rX,ug-s "$1"
-dpkg-deb --root-owner-group "-Z$4" -z6 --build "$1" "$1.deb"
+# It first writes all of the package to a temporary file, and /tmp may be small, or in memory.
+TMPDIR=$(dirname "$1") dpkg-deb --root-owner-group "-Z$4" -z6 --build "$1" "$1.deb"

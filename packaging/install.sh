@@ -19,6 +19,15 @@ assemble() {
   sh aries/usr/lib/aries/node_modules/aries/packaging/assemble.sh aries "$2" "$3" none
 }
 
+# apt waits only for the lock of dpkg, and not for those of its lists and downloads.
+patiently() {
+  end_s=$(($(date +%s) + wait_s))
+  until "$@"; do
+    tail -n 5 log | grep -q '^E: Could not get lock' && [ "$(date +%s)" -lt $end_s ] || return 1
+    sleep 2
+  done
+}
+
 unpack() {
   rm -rf aries
   # After a power cut, apt refuses to work until dpkg has finished what it began.
@@ -27,12 +36,9 @@ unpack() {
   for name in $(dpkg-deb --show --showformat '${Depends} ${Recommends}' aries.deb | sed 's/([^)]*)//g; s/,//g'); do
     dpkg-query --show --showformat '${db:Status-Status}\n' "$name" 2>/dev/null | grep -qx installed || lacking="$lacking $name"
   done
-  # This command does not wait for its lock. Another failure may concern a source that is not needed.
-  end_s=$(($(date +%s) + wait_s))
-  while [ -n "$lacking" ] && apt-get update 2>&1 | tee -a log | grep 'Could not get lock' && [ "$(date +%s)" -lt $end_s ]; do
-    sleep 2
-  done
-  apt-get install --yes --quiet --reinstall --allow-downgrades --no-remove --no-install-recommends \
+  # A failure may concern a source that is not needed.
+  [ -z "$lacking" ] || patiently apt-get update || true
+  patiently apt-get install --yes --quiet --reinstall --allow-downgrades --no-remove --no-install-recommends \
     -o DPkg::Lock::Timeout=$wait_s -o Dpkg::Options::=--force-confold -o Dpkg::Use-Pty=0 ./aries.deb $lacking
   discard
 }

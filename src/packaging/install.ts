@@ -12,12 +12,18 @@ import { type Architecture, fetchPinned, runtimeOf } from './runtime.ts'
 export type RootShell = (script: string, input?: Readable) => Promise<string>
 
 /** The free space that an installation needs for a moment. */
-export const INSTALL_BYTES = 700 * 2 ** 20
+export const INSTALL_BYTES = 800 * 2 ** 20
+
+/**
+ * As `cat`, but fails after 30 s without input. A machine takes hours to notice that a laptop has lost its network, and the
+ * next run would wait as long. Every Debian has Perl.
+ */
+export const CAT_UNTIL_SILENT = `perl -e '$| = 1; while (alarm(30), sysread STDIN, $piece, 65536) { alarm 0; print $piece or die "$!\\n" }'`
 
 /** It keeps Node and npm under their hashes, for the next upgrade. */
 const CACHE = '/var/cache/aries-setup'
 const ENTER_CACHE = `set -e; umask 022; install -d ${CACHE}; cd ${CACHE}`
-const RECEIVE = `${ENTER_CACHE}; part=$(mktemp part.XXXXXX); trap 'rm -f $part' EXIT; cat > $part`
+const RECEIVE = `${ENTER_CACHE}; part=$(mktemp part.XXXXXX); trap 'rm -f $part' EXIT; ${CAT_UNTIL_SILENT} > $part`
 
 /** Has `libexec/node` and `node_modules/aries` of the assembled package, for all users, until that is installed. */
 export const ASSEMBLED = `${CACHE}/aries/${PAYLOAD}`
@@ -48,8 +54,8 @@ export async function assembleAries(
   const remove = (): void => rmSync(work, { recursive: true, force: true, maxRetries: 5 })
   process.on('exit', remove)
   try {
-    // npm reads the settings of the project only in its folder.
-    const settings = join(await run('npm', ['prefix'], process.cwd()), '.npmrc')
+    // npm reads the settings of the project only in its folder. Without force, it refuses a project whose `devEngines` name pnpm.
+    const settings = join(await run('npm', ['prefix', '--force'], process.cwd()), '.npmrc')
     if (existsSync(settings)) cpSync(settings, join(work, '.npmrc'), { dereference: true })
     onProgress('fetching its packages with npm')
     const packing = packFiles(arch, work)

@@ -1,6 +1,7 @@
 /** The part of the plan that `--restore` adds. Until its step has ended, no member runs on the machine. */
 import { dirname } from 'node:path'
 import type { Build } from '../packaging/build.ts'
+import { CAT_UNTIL_SILENT } from '../packaging/install.ts'
 import { ARCHITECTURES } from './checks.ts'
 import { type Facts, KEY_FILE, MARK } from './facts.ts'
 import { PUT, type Step } from './steps.ts'
@@ -60,7 +61,7 @@ export const restoreStep = ({ takenAt }: Backup, { units }: Facts): Step => ({
   script: `${PUT}; taken=$1; data=${dirname(KEY_FILE)}; shift
 put ${MARK}/restored ${BEGUN}
 for unit; do systemctl disable --quiet --now "$unit"; rm "${MARK}/$unit.json"; done
-aries backup-here restore $data
+${CAT_UNTIL_SILENT} | aries backup-here restore $data
 runuser -u aries -- sh -ec 'cd "$1"; find . -type f -print0 | tar -c --mode=g+r,go-w,ug-s --null -T -' sh $data/restored/settings |
   setpriv --regid aries --keep-groups tar -C /etc/aries -x --no-same-owner
 runuser -u aries -- rm -r $data/restored
