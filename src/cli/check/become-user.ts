@@ -1,4 +1,5 @@
 import { AriesError } from '../../base/errors.ts'
+import { folderProblem } from '../../base/files.ts'
 
 /** Node's types lack this function. */
 interface WithGroups {
@@ -13,6 +14,11 @@ export function becomeUser(user: string): boolean {
     withGroups.initgroups(user, user)
     process.setgid!(user)
     process.setuid!(user)
+    // On a hardened machine, each login has a temporary folder that no other user can enter.
+    for (const name of ['TMPDIR', 'TMP', 'TEMP']) {
+      const folder = process.env[name]
+      if (folder && folderProblem(folder)) delete process.env[name]
+    }
     return true
   } catch (error) {
     const why = (error as Error).message
