@@ -1,4 +1,5 @@
 /** The start of a member on a machine that accepts releases. */
+import { existsSync } from 'node:fs'
 import { realpath } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -20,6 +21,10 @@ import { openWaitingRoom } from './waiting-room.ts'
 
 const ASK_PEERS_MS = 2_000
 const POLL_MS = 50
+/** `aries-backup.service` keeps this file after a failure. The path begins at the folder of the releases. */
+const BACKUP_FAILED = '../backup-failed'
+const BACKUP_NOTE =
+  'the daily backup of its machine has failed; there, `journalctl -u aries-backup` says why, and `systemctl start aries-backup` tries again'
 
 export interface MemberStart {
   readonly id: string
@@ -52,7 +57,8 @@ export async function startFollower(start: MemberStart): Promise<StartedFollower
   await follower.before.endWaiting()
   return {
     get note() {
-      return follower.note
+      const hasFailed = role === 'node' && existsSync(join(folder.path, BACKUP_FAILED))
+      return follower.note ?? (hasFailed ? BACKUP_NOTE : undefined)
     },
     answer: (step, request) => answerStep(follower, step, request),
     history: () =>
