@@ -13,6 +13,7 @@ import { assembleAries, discardAssembled, installAssembled } from '../packaging/
 import { Ssh } from '../wire/ssh/ssh.ts'
 import { isAlone } from './cluster-plan.ts'
 import { FACTS_SCRIPT, MARK, parseFacts } from './facts.ts'
+import { firewallWarnings } from './firewalls.ts'
 import { type Plan, planOf } from './plan.ts'
 import { testLinks } from './probe.ts'
 import {
@@ -151,6 +152,9 @@ export async function setUp(request: Request): Promise<Report> {
       )
     }
   }
+  const closed = machines.map(({ destination }) =>
+    firewallWarnings(destination, settingsOf(plan.project.config)),
+  )
   return {
     cluster: mapOf(plan.project.map).cluster,
     machines: machines.map(({ destination, facts: { system, arch } }) => ({
@@ -158,7 +162,7 @@ export async function setUp(request: Request): Promise<Report> {
       system,
       arch,
     })),
-    warnings: plan.warnings,
+    warnings: [...plan.warnings, ...(await Promise.all(closed)).flat()],
     steps: plan.steps.map(({ name, title, machine }) => ({
       name,
       title,

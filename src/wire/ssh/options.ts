@@ -8,6 +8,8 @@ import { loginFailure } from './failures.ts'
 
 export interface SshOptions {
   readonly hostName: string
+  /** False behind a jump host or a proxy. */
+  readonly isDirect: boolean
   readonly always: readonly string[]
   /** Empty if the user shares connections in another way, or they cannot be shared. */
   readonly sharing: readonly string[]
@@ -29,6 +31,7 @@ export async function sshOptionsFor(destination: string): Promise<SshOptions> {
   const folder = own('ControlPath') === undefined && privateFolder()
   return {
     hostName: own('HostName') ?? destination,
+    isDirect: (own('ProxyJump') ?? own('ProxyCommand')) === undefined,
     always: [
       // These settings are meant for the user's own sessions.
       ...options('RequestTTY=no', 'RemoteCommand=none', 'ClearAllForwardings=yes'),
