@@ -92,13 +92,16 @@ exit 1`,
   args: [JSON.stringify(build), ...units],
 })
 
+/** It may wait minutes for long responses, and says so on the standard error. */
+const RESTART = `aries restart "$(echo "$unit" | cut -d @ -f 2)" 2>&1 || { echo "the restart of $unit has failed" >&2; exit 1; }`
+
 /** Before its first release, a member serves nobody, and `aries restart` cannot reach it. */
 export const restartStep = (units: readonly string[], build: Build, hasRelease: boolean): Step => ({
   name: 'restart',
   title: `restart ${names(units)} with the new Aries, one at a time`,
   script: `${PUT}; build=$1; shift
 for unit; do
-  ${hasRelease ? 'aries restart "$(echo "$unit" | cut -d @ -f 2)"' : 'systemctl restart "$unit"'}
+  ${hasRelease ? RESTART : 'systemctl restart "$unit"'}
   put "${MARK}/$unit.json" "$build"
 done`,
   args: [JSON.stringify(build), ...units],

@@ -41,7 +41,7 @@ export default async (t: Test, lab: Lab): Promise<void> => {
   for (const words of ['cluster file', 'start n1']) await killBefore(words)
   await killIn('start n1', 'test -e /etc/aries/set-up/aries-node@n1.json')
 
-  await laptop.run(`${setUp}; aries push`)
+  await laptop.run(`${setUp}; aries push --trial 0`)
   t.equal(await lab.get(`http://${server.address}/`), 'hello')
   t.equal(await server.run('cat /etc/aries/aries.key'), key, 'it has made one key')
 
