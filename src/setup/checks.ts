@@ -56,11 +56,13 @@ export function portRefusals({ sockets }: Facts, ports: readonly Port[]): string
         (isWildcard(host) || isWildcard(each.host) || plainHost(host) === each.host),
     )
     if (taker === undefined) return []
-    const who = taker.pid ? `${taker.program} (process ${taker.pid})` : 'another program'
-    const how = taker.unit.endsWith('.service')
-      ? ` with \`systemctl disable --now ${taker.unit}\``
-      : ''
-    return `${who} has ${transport.toUpperCase()} port ${port}; stop it${how}, or write another port for the ${purpose} into the project's files`
+    const { program, pid, unit } = taker
+    // Another unit may only have started the program, as those of sshd, cron and Docker do.
+    const isOwn = unit === `${program}.service`
+    const below = isOwn || !unit.endsWith('.service') ? '' : `, below ${unit}`
+    const who = pid ? `${program} (process ${pid}${below})` : 'another program'
+    const how = isOwn ? `with \`systemctl disable --now ${unit}\`` : 'for good'
+    return `${who} has ${transport.toUpperCase()} port ${port}; stop it ${how}, or write another port for the ${purpose} into the project's files`
   })
 }
 
@@ -89,20 +91,23 @@ export function versionRefusals(facts: Facts, own: Build, mayGoBack: boolean): s
   for (const build of builds.filter((each) => each !== undefined)) {
     const relation = compareBuilds(own, build)
     const both = `it has Aries ${buildName(build)}, and this is ${buildName(own)}`
-    if (relation === 'distant release')
-      return [
-        `${both}; upgrades go one release at a time, so first run set-up with each release in between`,
-      ]
     if (isBack(own, build) && !mayGoBack)
       return [
         `${both}, which is older; update the Aries on this computer, or go back with --downgrade`,
+      ]
+    if (relation === 'distant release')
+      return [
+        `${both}; set-up goes one release at a time, so first run it with each release in between`,
       ]
   }
   return []
 }
 
 function isBack(own: Build, other: Build): boolean {
-  return ['earlier build', 'previous release'].includes(compareBuilds(own, other))
+  const relation = compareBuilds(own, other)
+  if (relation !== 'distant release')
+    return ['earlier build', 'previous release'].includes(relation)
+  return own.version.localeCompare(other.version, 'en', { numeric: true }) < 0
 }
 
 export const buildName = ({ version, hash }: Build): string =>

@@ -16,7 +16,7 @@ export default async (t: Test, lab: Lab): Promise<void> => {
     `systemd-run --unit old-site perl -MIO::Socket -e '@kept = IO::Socket::INET->new(LocalPort => 80, Listen => 9); sleep'`,
   )
   await until('it listens', async () => (await server.openPorts()).includes(80), 10_000)
-  await isRefused(setUp, /perl \(process \d+\) has TCP port 80; .*disable --now old-site\.service/)
+  await isRefused(setUp, /perl \(process \d+, below old-site\.service\) has TCP port 80/)
   await server.run('systemctl stop old-site; mkdir /etc/aries; touch /etc/aries/aries.yaml')
   await isRefused(setUp, /set up by hand/)
   await server.run('rm -r /etc/aries')
