@@ -1,4 +1,5 @@
 /** What set-up reads in the two files of a project, and what it writes into them. It does no I/O. */
+import { matchesGlob } from 'node:path'
 import { type Address, isLoopback, parseAddress } from '../base/address.ts'
 import { ConfigDocument } from '../config/document.ts'
 import { validate } from '../config/issues.ts'
@@ -111,9 +112,12 @@ export function edited({ config, map }: Project, edits: Edits): Project {
     else yaml.add(['listeners', at, 'tls', 'acme', 'domains'], domain)
   }
   // The address of the machine keeps serving HTTP, so that the site can be tried before its domain leads there.
-  const plain = edits.domains.filter((domain) => !isRedirected(domain, settings()))
-  const redirect = `{ path: /*, scheme: http, host: [${plain.join(', ')}], redirect: 'https://{host}/*' }`
-  if (plain.length > 0) yaml.add(['routes'], redirect, 'first')
+  for (const domain of edits.domains.toReversed()) {
+    if (isRedirected(domain, settings())) continue
+    const hosts = [domain, ...unusedTwinOf(domain, settings())].join(', ')
+    const route = `{ path: /*, scheme: http, host: [${hosts}], redirect: 'https://${domain}/*' }`
+    yaml.add(['routes'], route, 'first')
+  }
   const { destination } = edits
   if (destination !== undefined) {
     const text = destinationText(destination)
@@ -122,6 +126,14 @@ export function edited({ config, map }: Project, edits: Edits): Project {
     else yaml.replace(Array.isArray(ssh) ? ['ssh', 0] : ['ssh'], text)
   }
   return { config: { ...config, text: yaml.text }, map: edits.isNew ? forOneMachine(map) : map }
+}
+
+/** The name with or without `www.` often leads to the machine, too, and its visitors would get the site without HTTPS. */
+function unusedTwinOf(domain: string, settings: Settings): string[] {
+  const twin = domain.startsWith('www.') ? domain.slice('www.'.length) : `www.${domain}`
+  const hosts = (settings.routes ?? []).flatMap(({ host = [] }) => host)
+  const isUsed = [...domainsOf(settings), ...hosts].some((each) => matchesGlob(twin, String(each)))
+  return isUsed ? [] : [twin]
 }
 
 function isRedirected(domain: string, { routes }: Settings): boolean {

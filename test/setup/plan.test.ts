@@ -80,7 +80,12 @@ t.test('a refusal says what is wrong, and leaves no step', async (t) => {
       { ...BARE, clockAheadMs: parseFacts('now 100', 700_000, 701_000).clockAheadMs },
       /600 s behind/,
     ],
-    [socket('tcp 0100007F:0050 7 nginx.service nginx'), /nginx \(process 7\) has TCP port 80/],
+    [
+      socket('tcp 0100007F:0050 7 nginx.service nginx'),
+      /nginx \(process 7\) has TCP port 80; .*--now nginx/,
+    ],
+    [socket('tcp 00000000:0050 7 ssh.service node'), /below ssh.service.*; stop it for good,/],
+    [{ ...READY, installed: { ...build, version: '0.12.0' } }, /update the Aries on this computer/],
     [socket(`udp ${'0'.repeat(32)}:1BBD   `), /another program has UDP port 7101/],
     [{ ...READY, units: unitsOf({ ...build, version: '0.8.0' }) }, /one release at a time/],
     [{ ...READY, installed: { ...build, hash: 'c', time: '2027-03' } }, /--downgrade/],
@@ -112,7 +117,8 @@ t.test(
 )
 
 const HTTPS = "{ http: '[::]:443', tls: { acme: { domains: [shop.example] } } }"
-const REDIRECT = "{ path: /*, scheme: http, host: [shop.example], redirect: 'https://{host}/*' }"
+const REDIRECT =
+  "{ path: /*, scheme: http, host: [shop.example, www.shop.example], redirect: 'https://shop.example/*' }"
 const FILES: Record<string, [string, string]> = {
   'comments and spaces': [
     `# Shop\nlisteners:   # all\n- http:   \${LISTEN:-127.0.0.1:8080} # dev\n\nroutes:\n    # Mine\n    - path: /*\n      command: a  # b`,
@@ -135,6 +141,13 @@ for (const [name, [before, after]] of Object.entries(FILES)) {
     t.same(edited(once, { ...EDITS, destination: undefined }), once)
   })
 }
+
+t.test('a name with www that the project serves is not sent to the one without', async (t) => {
+  const both = edited(project, { ...EDITS, domains: ['shop.example', 'www.shop.example'] })
+  t.match(both.config.text, /host: \[shop.example\].*\n.*host: \[www.shop.example\]/)
+  const own = projectOf(CONFIG.replace('command', "host: '*.shop.example', command"))
+  t.notMatch(edited(own, EDITS).config.text, 'www')
+})
 
 t.test('a backup is restored once, and never over a site', async (t) => {
   const backup = { cluster: 'dev', version: '0.9.0', arch: 'x64', takenAt: '2027-02-03T04:05:06Z' }

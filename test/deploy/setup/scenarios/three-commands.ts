@@ -29,6 +29,12 @@ export default async (t: Test, lab: Lab): Promise<void> => {
     await laptop.run("curl -s -w '%{redirect_url}' -o /dev/null 'http://shop.example/a?b'"),
     'https://shop.example/a?b',
   )
+  t.equal(
+    await laptop.run(
+      "curl -s -w '%{redirect_url}' -o /dev/null -H 'Host: www.shop.example' shop.example",
+    ),
+    'https://shop.example/',
+  )
   t.equal(await server.run('nft list table inet filter'), rules, "the user's firewall is as it was")
   const key = await server.run('cat /etc/aries/aries.key')
   t.match(
