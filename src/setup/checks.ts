@@ -17,6 +17,8 @@ const TESTED = ['debian 12 amd64', 'debian 13 amd64']
 /** Beyond it, apt may refuse its lists, and a new certificate seems not to be valid yet. */
 const CLOCK_REFUSED_MS = 300_000
 const CLOCK_WARNED_MS = 10_000
+/** Aries and a small program take 420 MiB. A machine of 1 GB has about 950. */
+const MEMORY_WARNED_BYTES = 800 * 2 ** 20
 const OWN_UNIT = /^aries-(front@|node@|postgres\.)/
 
 export type Port = Pick<Listen, 'transport' | 'host' | 'port' | 'purpose'>
@@ -66,8 +68,9 @@ export function portRefusals({ sockets }: Facts, ports: readonly Port[]): string
   })
 }
 
+const mib = (bytes: number): string => `${Math.floor(bytes / 2 ** 20)} MiB`
+
 export function diskRefusals({ disks }: Facts): string[] {
-  const mib = (bytes: number): string => `${Math.floor(bytes / 2 ** 20)} MiB`
   const full = disks.find(({ freeBytes }) => freeBytes < INSTALL_BYTES)
   if (full === undefined) return []
   return [
@@ -114,10 +117,12 @@ export const buildName = ({ version, hash }: Build): string =>
   hash ? `${version} (${hash.slice(0, 8)})` : version
 
 export function machineWarnings(facts: Facts): string[] {
-  const { system, arch } = facts
+  const { system, arch, memoryBytes } = facts
+  const small = `it has ${mib(memoryBytes)} of memory and swap, which may run out in a push or a backup; add 1 GB of swap, or choose a larger machine`
   const untested = `set-up has not been run on ${system} on ${arch} before; docs/reference/setup.md lists the systems that were tested`
   return [
     ...(TESTED.includes(`${system} ${arch}`) ? [] : [untested]),
+    ...(memoryBytes < MEMORY_WARNED_BYTES ? [small] : []),
     ...clockFindings(facts, CLOCK_WARNED_MS),
   ]
 }

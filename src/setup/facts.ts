@@ -19,6 +19,8 @@ export interface Facts {
   readonly hasIpv6: boolean
   /** How far its clock is ahead of this computer's, at least. Negative: behind. */
   readonly clockAheadMs: number
+  /** With swap. */
+  readonly memoryBytes: number
   readonly disks: readonly { readonly folder: string; readonly freeBytes: number }[]
   readonly addresses: readonly string[]
   readonly sockets: readonly Socket[]
@@ -65,6 +67,7 @@ echo "arch $(dpkg --print-architecture || uname -m)"
 [ -d /run/systemd/system ] && echo systemd
 [ -e /proc/net/if_inet6 ] && echo ipv6
 for folder in /usr /var; do echo "disk $folder $(df -Pk $folder | awk 'NR == 2 { print $4 }')"; done
+awk '/^(Mem|Swap)Total:/ { kib += $2 } END { printf "memory %.0f\n", kib }' /proc/meminfo
 echo "addresses $(hostname -I)"
 owners=$(find /proc/[0-9]*/fd -lname 'socket:*' -printf '%l %h\n')
 for transport in tcp udp; do
@@ -108,6 +111,7 @@ export function parseFacts(output: string, askedMs: number, answeredMs: number):
     hasSystemd: has('systemd'),
     hasIpv6: has('ipv6'),
     clockAheadMs: Math.max(0, nowMs - answeredMs) + Math.min(0, nowMs - askedMs),
+    memoryBytes: Number(one('memory') ?? Infinity) * 1024,
     disks: all('disk').map(([folder, kib]) => ({ folder: folder!, freeBytes: Number(kib) * 1024 })),
     addresses: all('addresses').flat(),
     sockets: all('socket').map(socketOf),

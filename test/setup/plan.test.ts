@@ -100,19 +100,24 @@ t.test('a refusal says what is wrong, and leaves no step', async (t) => {
 })
 
 t.test(
-  'an untested system, a slightly wrong clock and other DNS records are warnings',
+  'an untested system, little memory, a slightly wrong clock and other DNS records are warnings',
   async (t) => {
     const dns = new Map([
       ['a.example', ['203.0.113.5']],
       ['b.example', ['203.0.113.5', '2001:db8::1']],
     ])
     const domains = [...dns.keys(), 'c.example']
-    t.match(plan({ ...BARE, arch: 'arm64', clockAheadMs: 20_000 }, { dns, domains }).warnings, [
-      /has not been run on debian 12 on arm64/,
-      /20 s ahead/,
-      /^b.example points to 2001:db8::1;/,
-      /^c.example has no address/,
-    ])
+    t.match(
+      plan({ ...BARE, arch: 'arm64', memoryBytes: 2 ** 29, clockAheadMs: 20_000 }, { dns, domains })
+        .warnings,
+      [
+        /has not been run on debian 12 on arm64/,
+        /512 MiB of memory/,
+        /20 s ahead/,
+        /^b.example points to 2001:db8::1;/,
+        /^c.example has no address/,
+      ],
+    )
   },
 )
 
