@@ -17,6 +17,8 @@ const ELF_MACHINES: Readonly<Record<number, string>> = {
 }
 const MACH_CPUS: Readonly<Record<number, string>> = { 7: 'x64', 12: 'arm64' }
 
+const PACKAGE = /.*node_modules\/((?:@[^/]+\/)?[^/]+)/
+
 /** Unlike `npm install`, it changes no other package, and takes a folder. */
 const ADD_FUNCTION =
   'add() (mkdir -p "$1" && cd "$1" && tar -xzf "$(npm pack --silent "$2")" --strip-components=1 && rm ./*.tgz)'
@@ -28,11 +30,13 @@ export function addOnProblem(folder: string, entries: readonly Entry[]): string 
   const paths = entries.filter(isFile).map(([path]) => path)
   const missing = missingPackages(folder, paths)
   const siblings = [...new Set(missing.flatMap(({ installed }) => installed))]
-  const others = paths.filter((path) => !siblings.some((each) => path.startsWith(`${each}/`)))
+  // With pnpm, a sibling is a link to a folder of its name.
+  const endings = siblings.map((each) => `${each.slice(each.lastIndexOf('node_modules/'))}/`)
+  const others = paths.filter((path) => !endings.some((each) => path.includes(each)))
   const compiled = foreignAddOns(folder, others, here)
   if (missing.length + compiled.length === 0) return undefined
-  const names = new Set(compiled.map(({ path }) => shellWord(packageOf(path))))
-  // The installers prebuild-install and node-pre-gyp read these.
+  const folders = compiled.map(({ path }) => PACKAGE.exec(path)?.[0] ?? posix.dirname(path))
+  // The installers prebuild-install and node-pre-gyp read these. `npm rebuild` dislikes them, and may skip the script.
   const target = `npm_config_platform=${platform} npm_config_arch=${arch} npm_config_target_platform=${platform} npm_config_target_arch=${arch} npm_config_target_libc=glibc npm_config_update_binary=true`
   const adding = [
     `add the packages for ${here} beside your own, in the top folder of the project, and push again:`,
@@ -41,7 +45,7 @@ export function addOnProblem(folder: string, entries: readonly Entry[]): string 
   ]
   const copying = [
     'a package has room for one compiled add-on, so push a copy of the project:',
-    `  (copy=$(mktemp -d) && trap 'rm -rf "$copy"' EXIT && cp -a . "$copy" && cd "$copy" && ${target} npm rebuild ${[...names].join(' ')} && aries push)`,
+    `  (copy=$(mktemp -d) && trap 'rm -rf "$copy"' EXIT && cp -a . "$copy" && cd "$copy" && for each in ${folders.map(shellWord).join(' ')}; do (cd "$each" && ${target} node --run install) || exit; done && aries push)`,
     `if a package offers no binary for ${here}, push from a computer of that kind, such as that of your CI`,
   ]
   return [
@@ -66,7 +70,7 @@ function foreignAddOns(folder: string, paths: readonly string[], here: string) {
 }
 
 function packageOf(path: string): string {
-  const name = /.*node_modules\/((?:@[^/]+\/)?[^/]+)/.exec(path)?.[1] ?? posix.dirname(path)
+  const name = PACKAGE.exec(path)?.[1] ?? posix.dirname(path)
   return name.replace(/(?:^|[-/])(?:linux|darwin|win32|freebsd|android).*/, '')
 }
 

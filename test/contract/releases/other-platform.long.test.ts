@@ -24,6 +24,7 @@ await t.test(
       [`@tool/${HERE}`]: `file:${fleet.root}/registry`,
     }
     writeFiles(fleet.root, {
+      'registry/tool.node': 'fits',
       'registry/package.json': manifest({ name: `@tool/${HERE}` }),
       'bin/aries': `#!/bin/sh\nexec '${process.execPath}' '${MAIN}' "$@" --trial 0`,
     })
@@ -32,6 +33,7 @@ await t.test(
     fleet.write({
       'node_modules/tool/package.json': manifest({ name: 'tool', optionalDependencies }),
       'node_modules/@tool/win32-x64/package.json': manifest({ name: '@tool/win32-x64' }),
+      'node_modules/.pnpm/a/node_modules/@tool/win32-x64/tool.node': WINDOWS,
       'node_modules/sql/package.json': manifest({ name: 'sql', scripts: { install } }),
       'node_modules/sql/sql.node': WINDOWS,
       'node_modules/fsevents/fsevents.node': Buffer.from('cafebabe', 'hex'),
@@ -41,7 +43,7 @@ await t.test(
     t.equal(code, 1)
     t.match(stderr, `node_modules/@tool/win32-x64: this package is not for ${HERE}`)
     t.match(stderr, 'node_modules/sql/sql.node: this add-on is for win32')
-    t.notMatch(stderr, 'fsevents')
+    t.notMatch(stderr, /fsevents|tool\.node/)
     const cure = stderr.match(/(?<=^ +)(?:add\(\)|add node_modules|\(copy=).*/gm)!.join('\n')
     const PATH = `${fleet.root}/bin:${process.env['PATH']}`
     const env = cleanEnv({ ARIES_CLUSTER_KEY: KEY, PATH })
