@@ -8,6 +8,8 @@ export interface Manifest {
   readonly scripts: Readonly<Record<string, string>>
   readonly dependencies: Readonly<Record<string, string>>
   readonly devDependencies: Readonly<Record<string, string>>
+  readonly packageManager?: string
+  readonly devEngines?: { readonly packageManager?: object }
 }
 
 /** The package.json of a project. `aries` is the source of Aries in npm's form. */

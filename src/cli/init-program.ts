@@ -14,6 +14,14 @@ const PROCFILE = /^procfile(?:\.txt)?$/i
 /** Heroku starts these only on request. As copies, they would end at once, again and again. */
 const ONE_OFF = ['console', 'rake']
 
+const LOCK_FILES = { npm: 'package-lock.json', pnpm: 'pnpm-lock.yaml', yarn: 'yarn.lock' }
+
+export function packageManagerOf(folder: string, manifest: Partial<Manifest> | undefined): string {
+  const named = JSON.stringify([manifest?.packageManager, manifest?.devEngines?.packageManager])
+  const locked = Object.entries(LOCK_FILES).find(([, file]) => existsSync(join(folder, file)))
+  return /"(npm|pnpm|yarn|bun)[@"]/.exec(named)?.[1] ?? locked?.[0] ?? 'npm'
+}
+
 export interface ProgramConfig {
   readonly text: string
   /** What became of each line of the Procfile and of each script. */
@@ -52,15 +60,18 @@ export function programConfig(
     .values()
     .some((own) => own === start || /^\w+ (run )?start$/.test(own))
   if (web === undefined && start && !isBackground && !startsAries('npm start', folder)) {
-    web = 'npm start'
+    // The machines have only npm, which refuses a project whose `devEngines` name another tool.
+    web = manifest?.devEngines ? 'npm start --force' : 'npm start'
     report.push(`package.json: the script start is the route /*: ${web}`)
   }
   if (web === undefined && commands.size === 0) return undefined
   const script = herokuBuild ? 'heroku-postbuild' : 'build'
   if (herokuBuild || build)
     report.push(`package.json: the script ${script} is push.build, which each push runs first`)
+  const manager = packageManagerOf(folder, manifest)
+  const builds = manager === 'npm' ? manifest : herokuBuild || build
   const push = {
-    ...(manifest && { build: `npm run ${script} --if-present` }),
+    ...(builds && { build: `${manager} run ${script}${manager === 'npm' ? ' --if-present' : ''}` }),
     ...(before && { before }),
     // A release is read-only.
     ...(manifest?.dependencies?.['next'] && { linkedFolders: ['.next/cache'] }),

@@ -18,7 +18,7 @@ import {
   PROJECT_FILES,
   SHARED_FILES,
 } from './init-files.ts'
-import { programConfig } from './init-program.ts'
+import { packageManagerOf, programConfig } from './init-program.ts'
 import { releasesCode } from './members/releases.ts'
 import { takeFromNpx } from './npx-modules.ts'
 import { print } from './terminal/output.ts'
@@ -155,9 +155,14 @@ function commandsForProgram(folder: string): string[] {
   const aries = byNpx ? 'npx aries' : 'aries'
   const more = byNpx && !('aries' in has) ? ` ${shellWord(`aries@${ariesSource()}`)}` : ''
   const lacksPackages = Object.keys(has).length > 0 && !existsSync(join(folder, 'node_modules'))
+  const manager = packageManagerOf(folder, manifestIn(folder))
+  const verb = more && manager !== 'npm' ? 'add' : 'install'
   return [
     ...changeFolder(folder),
-    ...(more || lacksPackages ? [`  npm install${more}`] : []),
+    ...(existsSync(join(folder, '.pnp.cjs'))
+      ? ['  yarn config set nodeLinker node-modules      # a push sends node_modules']
+      : []),
+    ...(more || lacksPackages ? [`  ${manager} ${verb}${more}`] : []),
     `  ${aries} dev      # tries it here: curl http://127.0.0.1:8080/`,
     `  ${aries} setup root@SERVER --domain DOMAIN`,
     `  ${aries} push`,

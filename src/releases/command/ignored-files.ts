@@ -18,7 +18,13 @@ const BUILDS =
     ' ',
   )
 /** What tools write beside a build, and no server needs. */
-const BY_PRODUCTS = ['/*.tsbuildinfo', '/next-env.d.ts', '/coverage/', '__pycache__/']
+const BY_PRODUCTS = [
+  '/*.tsbuildinfo',
+  '/next-env.d.ts',
+  '/coverage/',
+  '__pycache__/',
+  '/.yarn/install-state.gz',
+]
 
 /** Says which ignored files the project has yet to list. Undefined: none. */
 export function unlistedText({ named }: ProjectSettings, packed: Packed): string | undefined {

@@ -1,4 +1,5 @@
 /** `aries init` in a project that has a start script or a Procfile, and the build of its pushes. */
+import { execSync } from 'node:child_process'
 import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import t, { type Test } from 'tap'
@@ -39,6 +40,31 @@ t.test('a start script needs no option, and each push builds first', async (t) =
   )
   writeFiles(cwd, { 'build.sh': 'echo a type is wrong; exit 3' })
   t.match(await dryRun(cwd), { code: 78, stderr: /a type is wrong/ })
+})
+
+t.test('a project of pnpm builds with it, and starts with the npm of the machines', async (t) => {
+  const { config, cwd, stdout } = await init(t, {
+    'package.json': JSON.stringify({
+      scripts: { start: 'echo started', build: 'true' },
+      dependencies: { express: '5' },
+      devEngines: { packageManager: { name: 'pnpm', onFail: 'download' } },
+    }),
+  })
+  t.equal(config.push.build, 'pnpm run build')
+  t.match(stdout, 'pnpm install')
+  t.match(String(execSync(config.routes[0].command, { cwd, stdio: 'pipe' })), /^started/m)
+})
+
+t.test('Yarn is asked for node_modules', async (t) => {
+  const { config, stdout, cwd } = await init(t, {
+    ...manifest({ start: 'true', build: 'true' }),
+    '.gitignore': '.yarn/*',
+    'yarn.lock': '',
+    '.pnp.cjs': '',
+  })
+  t.equal(config.push.build, 'yarn run build')
+  t.match(stdout, 'yarn config set nodeLinker node-modules')
+  t.match(readFileSync(join(cwd, '.ariesignore'), 'utf8'), '\n/.yarn/install-state.gz\n')
 })
 
 t.test('a push builds only with `push.build`', async (t) => {
