@@ -33,6 +33,10 @@ export class MonitoringPort {
     this.#deps = deps
   }
 
+  get problem(): string | undefined {
+    return this.#problem && `its monitoring port is not open: ${this.#problem}`
+  }
+
   start(adminPort: number): Promise<void> {
     if (process.env[DEV] === '1') return this.#turn
     const follow = () => this.#change(this.#deps.terms(), adminPort)

@@ -98,7 +98,12 @@ export function createAdminServer<Figures>(
     },
 ): AdminServer {
   const { role, entry, gossip, peers, keyRing, clusterKeys } = member
-  const { status, metrics: table, figures, code, traffic, ...handlers } = own
+  const { status: ownStatus, metrics: table, figures, code, traffic, ...handlers } = own
+  const status = (): NodeStatusInfo => {
+    const info = ownStatus()
+    const { problem } = server.monitoring
+    return problem === undefined ? info : { ...info, notes: [...info.notes, problem] }
+  }
   const config = (): Config => member.config
   const verdictOf = (other: KnownMember): ClusterMember['sickness'] =>
     member.sickWatch.verdictOf(other)
@@ -115,7 +120,7 @@ export function createAdminServer<Figures>(
     { config, status, verdictOf, warnings: () => member.differences.warnings },
   )
   member.releases?.attach({ member, view, code, traffic })
-  return new AdminServer({
+  const server = new AdminServer({
     ...handlers,
     view,
     releases: member.releases,
@@ -125,4 +130,5 @@ export function createAdminServer<Figures>(
     metrics: () => metrics.text(),
     log: log.child({ component: 'admin' }),
   })
+  return server
 }
