@@ -7,6 +7,7 @@ import { findConfig } from '../config/find.ts'
 import { isProjectFile } from '../config/project.ts'
 import { serviceUserOf } from '../config/service.ts'
 import { sqliteFile, storeProblem } from '../config/store.ts'
+import { Ssh } from '../wire/ssh/ssh.ts'
 import { type ConfigOptions, configFileOf } from './terminal/options.ts'
 import { ignoreClosedOutput, print, printJson, remark } from './terminal/output.ts'
 import { readSecret } from './terminal/secret.ts'
@@ -52,6 +53,9 @@ export async function setup(destinations: readonly string[], options: SetupOptio
     isDryRun: options.dryRun === true,
     onProgress: (words) => options.json || remark(harmless(words)),
   })
+  // The login has joined the group.
+  if (!options.dryRun && report.steps.some(({ name }) => name === 'start'))
+    for (const { destination } of report.machines) await (await Ssh.to(destination)).disconnect()
   if (options.json) return printJson(report)
 
   const { steps, urls } = report

@@ -77,10 +77,16 @@ put /etc/aries/cluster.yaml "$text"`,
   args: [text, ...waiting],
 })
 
+/** The login joins the group, because its sudo may ask for a password. A backup has nothing that pushed code cannot read. */
+const ADMIT = `[ "\${SUDO_USER:-root}" = root ] || usermod --append --groups aries "$SUDO_USER" || true
+mkdir -p /etc/sudoers.d; put /etc/sudoers.d/aries-backup '%aries ALL=(aries) NOPASSWD: /usr/bin/aries backup-here send --config /etc/aries/aries.yaml
+'; chmod 440 /etc/sudoers.d/aries-backup`
+
 export const startStep = (units: readonly string[], build: Build): Step => ({
   name: 'start',
   title: `start ${names(units)}, now and at each boot, with a daily backup`,
   script: `${PUT}; build=$1; shift
+${ADMIT}
 for unit; do
   case $(systemctl is-active "$unit") in active | reloading) ;; *) systemctl stop "$unit"; put "${MARK}/$unit.json" "$build" ;; esac
 done

@@ -6,7 +6,7 @@ import { Readable } from 'node:stream'
 import { bytes } from '../../admin/text.ts'
 import { AriesError } from '../../base/errors.ts'
 import { sshDestinationsOf } from '../../config/admin.ts'
-import { Ssh } from '../../wire/ssh/ssh.ts'
+import { SERVICE_USER, Ssh } from '../../wire/ssh/ssh.ts'
 import { saveAs } from '../checkpoints/file.ts'
 import { type ConfigOptions, configFileOf } from '../terminal/options.ts'
 import { print, printJson, remark } from '../terminal/output.ts'
@@ -35,8 +35,7 @@ export async function backup(options: BackupOptions): Promise<void> {
       `the passphrase needs at least ${PASSPHRASE_LENGTH_MIN} characters, because it guards the cluster key`,
     )
   if (!options.json) remark(`fetching a backup from ${ssh.destination}`)
-  // The group of the service may not read the store.
-  const remote = await ssh.start(['aries', 'backup-here', 'send'], { as: 'root' })
+  const remote = await ssh.start(['aries', 'backup-here', 'send'], { as: SERVICE_USER })
   remote.stdin.end(`${passphrase}\n`)
   async function* received(): AsyncGenerator<Buffer> {
     yield* remote.stdout

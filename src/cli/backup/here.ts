@@ -1,7 +1,8 @@
 /** `aries backup-here`: what a machine does for its timer, for `aries backup`, and for `aries setup --restore`. */
-import { execFileSync, spawn } from 'node:child_process'
+import { execFileSync, spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import * as fs from 'node:fs'
+import { userInfo } from 'node:os'
 import { basename, dirname, join, relative } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
 import { pipeline } from 'node:stream/promises'
@@ -37,7 +38,8 @@ export async function backupHere(
   const file = configFileOf(options)
   // The code of the site can place links in these folders, which root must not follow.
   const user = serviceUserOf(file)
-  if (user !== undefined) becomeUser(user)
+  if (user !== undefined && !becomeUser(user) && job === 'send' && userInfo().username !== user)
+    return sendAs(user, file)
   process.umask(0o027)
   if (job === 'restore') return restore(folder)
   const config = await loadServedConfig(file, {}).catch((error: AriesError) => {
@@ -47,6 +49,14 @@ export async function backupHere(
   if (job === 'daily') return print(await keepDaily(config && (await storeOf(config)), folder))
   if (config?.release !== undefined && config.keyFile !== undefined) return send(config, file)
   throw new AriesError('ARIES_E_USAGE', 'there is nothing to back up before the first push')
+}
+
+/** Only the service reads the store. Set-up lets its group run this one command with sudo. */
+function sendAs(user: string, file: string): void {
+  const command = ['/usr/bin/aries', 'backup-here', 'send', '--config', file]
+  const { status, error } = spawnSync('sudo', ['-n', '-u', user, ...command], { stdio: 'inherit' })
+  if (error) throw new AriesError('ARIES_E_USAGE', 'log in as root, or install sudo on the machine')
+  process.exit(status ?? 1)
 }
 
 /** Undefined: there is none yet, or it is a database that the project names, which a restore goes on using. */

@@ -203,7 +203,7 @@ export class Ssh {
     const ended = new Promise<number | null>((resolve) => {
       child.on('error', () => resolve(null)).on('close', resolve)
       child.on('exit', (code) => setTimeout(resolve, STDERR_GRACE_MS, code).unref())
-    }).then((code): Ending => {
+    }).then(async (code): Promise<Ending> => {
       clearInterval(showing)
       process.off('exit', kill)
       child.stderr.destroy()
@@ -212,6 +212,8 @@ export class Ssh {
       if (code === null || code === SSH_FAILED)
         throw new AriesError('ARIES_E_SSH', `ssh ${destination} was cut off${said && `: ${said}`}`)
       if (as === undefined || code === 0 || !isSudoFailure(said)) return { code, stderr: said }
+      // Otherwise each further try would keep the groups of this login alive.
+      await this.disconnect()
       const group = as === 'root' ? '' : `, or to be in the group ${SERVICE_USER}`
       const why = `the login ${destination} has to be root, or to have sudo without a password${group}`
       throw new AriesError('ARIES_E_SSH', `${why}: ${said}`)

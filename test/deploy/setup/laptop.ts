@@ -42,6 +42,7 @@ export interface Started {
   /** Both streams, so far. */
   output(): string
   readonly done: Promise<Outcome>
+  type(keys: string): void
   /** Kills its process group. */
   kill(): void
 }
@@ -109,12 +110,12 @@ export class Laptop {
   }
 
   /** Starts a script as the user, in the project. */
-  start(script: string): Started {
-    const asUser = `cd ${PROJECT}; exec setpriv --reuid dev --regid dev --clear-groups env -i ${ENV} bash -ec "$0"`
-    const child = spawn('nsenter', [...this.machine.entry, asUser, script], {
-      stdio: ['ignore', 'pipe', 'pipe'],
-      detached: true,
-    })
+  start(script: string, { hasTerminal = false } = {}): Started {
+    const shell = hasTerminal ? 'SHELL=/bin/bash TERM=xterm script /dev/null -qfec' : 'bash -ec'
+    const asUser = `cd ${PROJECT}; exec setpriv --reuid dev --regid dev --clear-groups env -i ${ENV} ${shell} "$0"`
+    const child = spawn('nsenter', [...this.machine.entry, asUser, script], { detached: true })
+    child.stdin.on('error', () => {})
+    if (!hasTerminal) child.stdin.end()
     const seen = { stdout: '', stderr: '', both: '' }
     for (const name of ['stdout', 'stderr'] as const) {
       child[name].setEncoding('utf8').on('data', (text: string) => {
@@ -129,6 +130,7 @@ export class Laptop {
         stdout: seen.stdout,
         stderr: seen.stderr,
       })),
+      type: (keys) => void child.stdin.write(keys),
       kill: () => void process.kill(-child.pid!, 'SIGKILL'),
     }
   }

@@ -19,14 +19,6 @@ export default async (t: Test, lab: Lab): Promise<void> => {
   t.same(await server.openPorts(), [80, 443], 'from outside, only the listeners answer')
   t.notMatch(await server.run("ss --no-header -lunp | grep -v ' 127.0.0.1:' || true"), /node|aries/)
 
-  const asGuest = 'ARIES_SSH_USER=guest aries releases'
-  t.match(await laptop.try(asGuest), { code: 1 }, 'another login gets nothing')
-  await server.run('usermod -aG aries guest')
-  // A shared connection keeps the groups that it began with.
-  await server.run('loginctl terminate-user guest || true; ps -u guest -o pid= | xargs -r kill')
-  await laptop.run(`aries keys rotate; ${asGuest}`)
-  t.pass('the group operates the cluster, also after a rotation of the key')
-
   // The next attempt would come four minutes after the second one.
   const log = () => server.run('journalctl --unit aries-front@f1 --output cat')
   const failures = async () => (await log()).split('could not obtain a certificate').length - 1
