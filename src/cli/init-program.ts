@@ -14,6 +14,8 @@ const PROCFILE = /^procfile(?:\.txt)?$/i
 /** Heroku starts these only on request. As copies, they would end at once, again and again. */
 const ONE_OFF = ['console', 'rake']
 
+/** `vite preview` bundles its configuration there. */
+const VITE_CACHE = { path: 'node_modules/.vite-temp', kind: 'cache' }
 const LOCK_FILES = { npm: 'package-lock.json', pnpm: 'pnpm-lock.yaml', yarn: 'yarn.lock' }
 
 export function packageManagerOf(folder: string, manifest: Partial<Manifest> | undefined): string {
@@ -70,11 +72,15 @@ export function programConfig(
     report.push(`package.json: the script ${script} is push.build, which each push runs first`)
   const manager = packageManagerOf(folder, manifest)
   const builds = manager === 'npm' ? manifest : herokuBuild || build
+  // A release is read-only.
+  const linkedFolders = [
+    ...(manifest?.dependencies?.['next'] ? ['.next/cache'] : []),
+    ...(/\bvite\b/.test(`${web} ${start}`) ? [VITE_CACHE] : []),
+  ]
   const push = {
     ...(builds && { build: `${manager} run ${script}${manager === 'npm' ? ' --if-present' : ''}` }),
     ...(before && { before }),
-    // A release is read-only.
-    ...(manifest?.dependencies?.['next'] && { linkedFolders: ['.next/cache'] }),
+    ...(linkedFolders.length > 0 && { linkedFolders }),
   }
   const settings = {
     routes: [{ path: '/*', ...(web ? { command: web } : { respond: { status: 404 } }) }],

@@ -67,6 +67,12 @@ t.test('Yarn is asked for node_modules', async (t) => {
   t.match(readFileSync(join(cwd, '.ariesignore'), 'utf8'), '\n/.yarn/install-state.gz\n')
 })
 
+t.test('Vite may write its bundled configuration', async (t) => {
+  const { config, cwd } = await init(t, manifest({ start: 'vite preview --port $PORT' }))
+  t.match(config.push.linkedFolders, [{ path: 'node_modules/.vite-temp' }])
+  t.match(await dryRun(cwd), { code: 0 })
+})
+
 t.test('a push builds only with `push.build`', async (t) => {
   const config = 'listeners: [{ http: 127.0.0.1:1 }]\nroutes: [{ path: /*, command: npm start }]\n'
   const cwd = writeFiles(t.testdir(), {
