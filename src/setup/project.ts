@@ -24,7 +24,12 @@ export interface Settings {
   readonly store?: string
   readonly ssh?: string | readonly string[]
   readonly listeners?: readonly WrittenListener[]
-  readonly routes?: readonly { scheme?: string; redirect?: string; host?: string | string[] }[]
+  readonly routes?: readonly {
+    path?: unknown
+    scheme?: string
+    redirect?: string
+    host?: string | string[]
+  }[]
 }
 
 interface WrittenListener {
@@ -138,8 +143,11 @@ function unusedTwinOf(domain: string, settings: Settings): string[] {
 
 function isRedirected(domain: string, { routes }: Settings): boolean {
   return (routes ?? []).some(
-    ({ scheme, redirect, host = domain }) =>
-      scheme === 'http' && redirect !== undefined && [host].flat().includes(domain),
+    ({ path, scheme, redirect, host = domain }) =>
+      path === '/*' &&
+      scheme === 'http' &&
+      redirect !== undefined &&
+      [host].flat().includes(domain),
   )
 }
 

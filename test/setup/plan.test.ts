@@ -125,6 +125,10 @@ const HTTPS = "{ http: '[::]:443', tls: { acme: { domains: [shop.example] } } }"
 const REDIRECT =
   "{ path: /*, scheme: http, host: [shop.example, www.shop.example], redirect: 'https://shop.example/*' }"
 const FILES: Record<string, [string, string]> = {
+  'a redirect of one path': [
+    'routes:\n  - { path: /login, scheme: http, redirect: /a }\n',
+    `routes:\n  - ${REDIRECT}\n  - { path: /login, scheme: http, redirect: /a }\nlisteners:\n  - { http: '[::]:80' }\n  - ${HTTPS}\nssh: root@a\n`,
+  ],
   'comments and spaces': [
     `# Shop\nlisteners:   # all\n- http:   \${LISTEN:-127.0.0.1:8080} # dev\n\nroutes:\n    # Mine\n    - path: /*\n      command: a  # b`,
     `# Shop\nlisteners:   # all\n- http:   '[::]:80' # dev\n- ${HTTPS}\n\nroutes:\n    - ${REDIRECT}\n    # Mine\n    - path: /*\n      command: a  # b\nssh: root@a\n`,
