@@ -14,6 +14,8 @@ export class CommandRollout {
   #fresh: readonly CommandCode[] = []
   /** The old code whose copies have had to make way. */
   #stopped: readonly CommandCode[] = []
+  /** The new code whose failure does not stop the deploy. */
+  #excused: readonly CommandCode[] = []
 
   constructor(copies: Copies, generation: number, isWanted: () => boolean) {
     this.#copies = copies
@@ -72,6 +74,11 @@ export class CommandRollout {
     this.#fresh = [...codes.values()].filter((code) => code.generation === generation)
     for (const { otherName } of this.#fresh) if (otherName) codes.delete(otherName)
     this.#old = this.#fresh.flatMap((code) => code.among(copies.accepted.codes) ?? [])
+    // A command that is down anyway must not keep a leaked secret in all other code.
+    if (!isNew)
+      this.#excused = this.#fresh.filter((code) =>
+        isDownWithOtherVariables(code.among(copies.accepted.codes), config),
+      )
     copies.next = Object.assign(this.#next, { codeRelease: config.codeRelease })
     await this.#untilReady()
   }
@@ -125,13 +132,22 @@ export class CommandRollout {
   async #untilReady(): Promise<void> {
     const copies = this.#copies
     const isOver = (): boolean => copies.next !== this.#next || !this.#isWanted()
-    const failure = (): string | undefined => this.#fresh.find((code) => code.failure)?.failure
+    const isExcused = (code: CommandCode): boolean =>
+      this.#excused.includes(code) && code.failure !== undefined
+    const failure = (): string | undefined =>
+      this.#fresh.find((code) => code.failure && !isExcused(code))?.failure
     const isPlacing = copies.watchPlacing()
     const isReady = (code: CommandCode): boolean =>
-      !isPlacing(code) && (!copies.isWanted(code) || code.hasStarted)
+      !isPlacing(code) && (!copies.isWanted(code) || code.hasStarted || isExcused(code))
     await copies.until(() => this.#fresh.every(isReady) || isOver() || failure() !== undefined)
     if (this.#fresh.every(isReady) && (copies.next === this.#next || this.#fresh.length === 0))
       return
     throw new AriesError('ARIES_E_NO_TARGET', failure() ?? 'the deploy was cancelled')
   }
+}
+
+function isDownWithOtherVariables(old: CommandCode | undefined, next: Config): boolean {
+  if (old?.failure === undefined || old.seats.some(({ isReady }) => isReady)) return false
+  const { codeRelease, variables } = old.source.all
+  return codeRelease === next.codeRelease && variables?.id !== next.variables?.id
 }

@@ -1,7 +1,7 @@
 /** `aries env` at a terminal, beside other commands, and when it is cut off. */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { chmodSync, existsSync, readFileSync } from 'node:fs'
+import { chmodSync, existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import t from 'tap'
 import { aries, cleanEnv, MAIN, startAries } from '../../helpers/aries.ts'
@@ -16,9 +16,15 @@ const fleet = new Fleet(t)
 const { web, configure, startNode } = await startShop(fleet)
 const env = { ARIES_CLUSTER_KEY: KEY }
 const CLOCK = join(fleet.root, 'clock')
+const NIGHTLY = join(fleet.root, 'nightly')
+const DOWN = join(fleet.root, 'down')
 const SETTINGS = {
   routes: [{ path: '/', task: '../task.js' }],
-  commands: { clock: `printf %s "$SECRET" > ${CLOCK}; exec sleep 1000` },
+  commands: {
+    clock: `printf %s "$SECRET" > ${CLOCK}; exec sleep 1000`,
+    mailer: `while [ -z "$BREAKS" ] && [ ! -e ${DOWN} ]; do sleep 0.2; done; exit 1`,
+  },
+  schedules: { nightly: { command: `printf %s "$SECRET" > ${NIGHTLY}`, cron: '0 3 1 1 *' } },
   jobs: { folders: ['../jobs'], environment: ['SECRET'], cpu: 1 },
 }
 
@@ -91,13 +97,27 @@ await t.test(
       PATIENCE_MS,
     )
     t.match(await fleet.aries('run', '--', 'printenv', 'SECRET'), { stdout: /^second\n$/ })
+    t.match(await fleet.aries('schedules', 'nightly', '--run'), { code: 0 })
+    await until(
+      'the scheduled command has it',
+      () => existsSync(NIGHTLY) && readFileSync(NIGHTLY, 'utf8') === 'second',
+      PATIENCE_MS,
+    )
     t.match(await fleet.aries('run', 'print.js'), { stdout: /^second undefined\n$/ })
   },
 )
 
 await t.test('the history does not repeat an error that quotes a value', SLOW, async (t) => {
-  t.match(await set('bad-secret').ended, { code: 1, stderr: /bad-secret is no token/ })
-  t.notMatch((await fleet.aries('releases', '--json')).stdout, /bad-secret/)
+  t.match(await set('bad-secret').ended, { code: 1, stderr: /\$SECRET is no token/ })
+  t.match(await set('second-secret').ended, { code: 0 })
+  const failing = "throw new Error('cannot connect with ' + process.env.SECRET)"
+  fleet.write({ 'failing.js': failing })
+  for (const route of [{ task: '../failing.js' }, { command: 'node failing.js' }]) {
+    configure({ ...SETTINGS, routes: [...SETTINGS.routes, { path: '/failing', ...route }] })
+    await t.rejects(fleet.push(), /cannot connect with/)
+  }
+  t.notMatch((await fleet.aries('releases', '--json')).stdout, /-secret/)
+  t.match(await set('second').ended, { code: 0 })
 })
 
 await t.test('the configuration does not see the values, and a push says so', SLOW, async (t) => {
@@ -115,6 +135,26 @@ await t.test('the old values return if the command is killed during the trial', 
     !/deploy|tries/.test((await fleet.aries('status')).stdout)
   await until('the trial is over', isOver, PATIENCE_MS)
   await untilServes('second')
+})
+
+await t.test('a command that is down does not hold up a forced change', SLOW, async (t) => {
+  const force = (input: string) =>
+    startAries(['env', 'import', '-', '--force', '--trial', '0'], {
+      cwd: fleet.project,
+      env,
+      input,
+    }).ended
+  t.match(await force('SECRET=forced\nBREAKS=yes'), { code: 1, stderr: /keeps its variables/ })
+  await untilServes('second')
+
+  writeFileSync(DOWN, '')
+  const isDown = async (): Promise<boolean> =>
+    /a copy of the command mailer ended/.test((await fleet.aries('status')).stdout)
+  await until('the mailer does not start', isDown, PATIENCE_MS)
+  t.match(await force('SECRET=forced'), { code: 1, stdout: /^set SECRET.*command mailer/s })
+  t.equal(await get(web, '/'), 'forced')
+  rmSync(DOWN)
+  t.match(await force('SECRET=second'), { code: 0 })
 })
 
 await t.test('the values follow a key that is changed by hand', SLOW, async (t) => {
