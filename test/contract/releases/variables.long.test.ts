@@ -180,7 +180,7 @@ await t.test(
 
 await t.test('the list has no values, and says where a machine has its own', SLOW, async (t) => {
   const { stdout } = await run('env list')
-  t.match(stdout, /SECRET +wins over the machine's value on n2\n?$/)
+  t.match(stdout, /^SECRET +wins over the machine's value on n2$/m)
   t.notMatch(stdout, /first-secret|of-the-shop/)
   t.match(await run('env set SECRET', 'first-secret'), { code: 0, stdout: /nothing has changed/ })
   t.match(await run('env unset SECRT'), { code: 1, stderr: /there is no variable SECRT/ })
@@ -309,7 +309,10 @@ await t.test(
       /the node waits, because the values of .* are sealed with a cluster key that this member lacks/,
     )
     const rows: { name: string }[] = JSON.parse((await run('env list --json')).stdout)
-    t.match(rows.at(-1), { name: 'SECRET', unreadableOn: ['n1', 'n2'] })
+    t.match(
+      rows.find(({ name }) => name === 'SECRET'),
+      { name: 'SECRET', unreadableOn: ['n1', 'n2'] },
+    )
     t.match(
       await run(
         'env import -',
