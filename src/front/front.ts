@@ -16,6 +16,7 @@ import type { Logger } from '../base/log.ts'
 import { setReplacedBytes } from '../base/memory-budget.ts'
 import { threadsByDefault } from '../base/resources.ts'
 import type { World } from '../base/world.ts'
+import { movingFile } from '../config/moving-store.ts'
 import { privatePathsOf } from '../config/private-paths.ts'
 import { usesAcme } from '../config/routes.ts'
 import type { Config } from '../config/schema.ts'
@@ -108,11 +109,14 @@ const HURRIED_GRACE_MS = 3_000
 const REFUTATION_MS = 300
 /** The page is read every second, and a front may have 20,000 certificates. */
 const CERTIFICATES_SHOWN_MAX = 20
+/** No worker has an owner during the last step of the store's move to PostgreSQL, which reads the row of each worker. */
+const STORE_MOVE_WAIT_MS = 60_000
 
 export class Front {
   readonly #deps: FrontDeps
   readonly #id: string
   #config: Config
+  #isStoreMoving: boolean
   #listeners: ListenerAddress[] = []
   readonly #board = new Board()
   readonly #rates = new RateTable()
@@ -154,6 +158,7 @@ export class Front {
     this.#deps = deps
     this.#id = init.id
     this.#config = init.config
+    this.#isStoreMoving = movingFile(init.config) !== undefined
     this.#writer = new BoardWriter({ board: this.#board, log })
     this.#inheritance = init.inheritance
     this.replaced = new ReplacedWork(init.inheritance?.reports)
@@ -256,6 +261,7 @@ export class Front {
     this.#setStates(table)
     this.#refreshing = setInterval(() => this.#refreshBoard(), this.#boardMs)
     this.#recording = setInterval(() => {
+      if (this.#isStoreMoving) this.#followStoreMove()
       if (!this.history.read()) return
       this.#gates.sweep()
       this.shareMemory()
@@ -451,6 +457,7 @@ export class Front {
     const open = new Map(this.#listeners.map((each) => [listenerKey(each), each.port]))
     const listeners = await probeNew(config.listeners.map(parseListener), open)
     const before = this.#shardConfig(this.#config, this.#listeners)
+    this.#isStoreMoving = movingFile(config) !== undefined
     await this.certificates.load(config)
     await this.states.lookUp(table, listeners)
     // The routes of both configurations need their copies until the shards have changed.
@@ -556,7 +563,7 @@ export class Front {
       listeners: listeners.map((listener) => ({ ...listener, tls: terms.get(listener.name) })),
       routes: config.routes,
       upstreamTls: upstreams,
-      front: config.front,
+      front: { ...config.front, ownerTimeoutMs: this.#ownerTimeoutMs(config) },
       accessLog: config.accessLog,
       pushedFiles: config.pushedFiles,
       privatePaths: privatePathsOf(config),
@@ -578,10 +585,20 @@ export class Front {
     }
   }
 
+  #ownerTimeoutMs({ front }: Config): number {
+    return Math.max(front.ownerTimeoutMs, this.#isStoreMoving ? STORE_MOVE_WAIT_MS : 0)
+  }
+
+  #followStoreMove(): void {
+    const follow = async (): Promise<void> => {
+      if (!this.wait && movingFile(this.#config) === undefined) await this.#apply(this.#config)
+    }
+    this.#configChange = this.#configChange.then(follow).catch(() => {})
+  }
+
   #refreshBoard(): void {
-    const { ownerTimeoutMs } = this.#config.front
     const members = this.#deps.membership.members()
-    this.#writer.refresh(members, performance.now(), ownerTimeoutMs)
+    this.#writer.refresh(members, performance.now(), this.#ownerTimeoutMs(this.#config))
     const changed = members.filter((member) => isVacated(member) !== this.#vacated.has(member.id))
     if (changed.length === 0) return
     this.#vacated = new Set(members.filter(isVacated).map(({ id }) => id))
