@@ -89,6 +89,8 @@ export class Copies {
   #deadlineMs = Number.POSITIVE_INFINITY
   #timer: TimerHandle | undefined
   #agedMs = 0
+  /** The configuration of its first copies, if they have started without the store. */
+  #early: Config | undefined
   /** Set until the first copies have started. Later copies, which other nodes hand over, do not make the node unready. */
   #awaitsClaims: ((code: CommandCode) => boolean) | undefined
 
@@ -171,6 +173,7 @@ export class Copies {
   /** Call it when the node has its first lease. */
   start(): void {
     this.startUncounted()
+    if (!this.#isOutdated) this.#early = undefined
     this.#awaitsClaims = this.watchPlacing()
     this.#deps.claimant?.begin(this)
   }
@@ -178,7 +181,8 @@ export class Copies {
   /** Commands with a `count`, which all background processes have, get no copy without a claim in the store. */
   startUncounted(): void {
     if (this.#phase !== 'new') return
-    this.accepted = { ...this.accepted, codeRelease: this.#init.config().codeRelease }
+    this.#early = this.#init.config()
+    this.accepted = { ...this.accepted, codeRelease: this.#early.codeRelease }
     this.#phase = 'running'
     this.round()
   }
@@ -389,6 +393,13 @@ export class Copies {
     return this.#phase !== 'running' || this.#init.standing() === 'drained'
   }
 
+  /** Whether the cluster has gone on while this node lacked the store, without which it cannot deploy. */
+  get #isOutdated(): boolean {
+    if (this.#early === undefined) return false
+    const { codeRelease, variables } = this.#init.config()
+    return codeRelease !== this.#early.codeRelease || variables?.id !== this.#early.variables?.id
+  }
+
   get #isSettled(): boolean {
     const isSettled = (code: CommandCode): boolean =>
       this.isWanted(code) ? code.seats.every(({ isReady }) => isReady) : !code.hasCopies
@@ -539,7 +550,8 @@ export class Copies {
     const old = this.accepted.codes.get(name)
     const isCompared = fresh && old && fresh !== old && !this.stopsFirst(name)
     const share = isCompared ? this.next!.shareOf(name) : Number(code === fresh)
-    const isShunned = this.#isDrained || this.#init.standing() !== 'good'
+    const isOutdated = generation === FIRST_GENERATION && this.#isOutdated
+    const isShunned = isOutdated || this.#isDrained || this.#init.standing() !== 'good'
     // A trial needs the requests that its new code does not answer.
     const isSilent = watch.isSilent && !(isCompared && code === fresh)
     return code.names.map((command) => ({
