@@ -17,7 +17,7 @@ import { chosenWorker, workerTable } from './page-workers.ts'
 import { absentFrom } from './partial.ts'
 import { type HistoryRow, historyColumns, kindText } from './release-rows.ts'
 import { RUN_COLUMNS, runRows, SCHEDULE_COLUMNS } from './schedule-text.ts'
-import { age, ageSince, type Column, count, notesOf, stateOf } from './text.ts'
+import { age, ageSince, type Column, count, notesOf, stateOf, survivalText } from './text.ts'
 import { OTHERS, UNROUTED } from './traffic-info.ts'
 
 const CHANGES_SHOWN_MAX = 5
@@ -109,10 +109,12 @@ function warnings({ cluster, statuses }: PageData): Html {
     ([words, same]) => same.map(({ id }) => id).join(', ') + words,
   )
   const all = [...lost, ...merged]
+  const survival = survivalText(statuses)
+  const last = survival && html`<p><small>${survival}</small></p>`
   if (all.length === 0)
-    return html`<section class="card" id="warnings"><b>Nothing needs attention.</b> <small>No member has a warning.</small></section>`
+    return html`<section class="card" id="warnings"><b>Nothing needs attention.</b> <small>No member has a warning.</small>${last}</section>`
   return html`<section class="card warm" id="warnings"><h2>Needs attention <small>${count(all.length, 'warning')}</small></h2>
-<ul>${all.map((note) => html`<li>${prose(note)}</li>`)}</ul></section>`
+<ul>${all.map((note) => html`<li>${prose(note)}</li>`)}</ul>${last}</section>`
 }
 
 function routeTable({ routes, fronts }: PageData, { troubles }: Verdict): Html | undefined {

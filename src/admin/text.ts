@@ -125,6 +125,7 @@ export function notesOf(
       | 'notes'
       | 'limits'
       | 'storeOutage'
+      | 'risks'
       | 'storeStandbyMissingSinceMs'
       | 'codeWarnings'
       | 'scheduleWarnings'
@@ -140,6 +141,7 @@ export function notesOf(
     ...routeWarnings(cluster.routes ?? [], statuses),
     ...outageWarnings(statuses),
     ...oneCopyWarnings(statuses),
+    ...monitorWarnings(statuses),
     ...slowStoreWarnings(statuses),
     ...sick,
     ...new Set(statuses.flatMap(({ scheduleWarnings = [] }) => scheduleWarnings)),
@@ -230,6 +232,29 @@ function oneCopyWarnings(
   return [
     `the store has had no synchronous standby since ${since} UTC: new writes are certain to be only on the primary's disk; bring the standby back, or see "When the store has one copy" in docs/reference/stores.md`,
   ]
+}
+
+/** Of the risks, only this one is a fault that has no other warning. */
+function monitorWarnings(statuses: readonly Pick<NodeStatusInfo, 'risks'>[]): string[] {
+  const risk = statuses.flatMap(({ risks = [] }) => risks).find(({ cause }) => cause === 'monitor')
+  if (risk === undefined) return []
+  return [
+    `${risk.words}, so the standby may not take over; bring that machine back, or see "The loss of a machine" in docs/reference/stores.md`,
+  ]
+}
+
+/** Undefined: no node has judged it. */
+export function survivalText(
+  statuses: readonly Pick<NodeStatusInfo, 'risks' | 'ready'>[],
+): string | undefined {
+  const judges = statuses.filter(({ risks }) => risks)
+  // A node that is not ready may lack the store, or be cut off.
+  const { risks } = judges.find(({ ready }) => ready) ?? judges[0] ?? {}
+  if (risks === undefined) return undefined
+  const known = risks.filter(({ cause }) => cause !== 'unknown')
+  const reasons = (known.length > 0 ? known : risks).map(({ words }) => words).join('; ')
+  const answer = reasons ? `${known.length > 0 ? 'no' : 'unknown'}, because ${reasons}` : 'yes'
+  return `Survives the loss of any one machine: ${answer}`
 }
 
 type StoreSpeed = Pick<NodeStatusInfo, 'commitMs' | 'oldSnapshot'>

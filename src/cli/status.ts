@@ -16,6 +16,7 @@ import {
   routeText,
   shareText,
   stateOf,
+  survivalText,
   table,
 } from '../admin/text.ts'
 import { OTHERS, UNROUTED } from '../admin/traffic-info.ts'
@@ -125,6 +126,7 @@ function statusText(cluster: ClusterInfo, members: readonly NodeStatusInfo[]): s
   const { mapEpoch } = cluster
   const total = count(cluster.members.length, 'member')
   const notes = notesOf(cluster, members)
+  const survival = survivalText(members)
   const addresses = addressRows(members)
   const latencyTargets = latencyTargetRows(members)
   return [
@@ -135,6 +137,7 @@ function statusText(cluster: ClusterInfo, members: readonly NodeStatusInfo[]): s
     '',
     routesTable(cluster.routes, members),
     ...(latencyTargets.length === 0 ? [] : ['', table(LATENCY_TARGETS, latencyTargets)]),
+    ...(survival === undefined ? [] : ['', harmless(survival)]),
     ...(notes.length === 0 ? [] : ['', bold('WARNINGS'), ...new Set(notes.map(noteLine))]),
   ].join('\n')
 }

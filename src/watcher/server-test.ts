@@ -49,6 +49,8 @@ export class ServerTest {
       password: passwordOfServers,
       database: 'postgres',
       application_name: 'aries-watcher',
+      // Nodes take this session for a sign that the monitor answers, so it must not outlast the tests.
+      options: `-c idle_session_timeout=${TIMEOUT_MS}`,
       // The certificates of set-up.sh are self-signed.
       ssl: { rejectUnauthorized: false },
       stream: () => {

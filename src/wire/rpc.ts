@@ -436,6 +436,8 @@ export interface NodeStatusInfo {
   }
   /** Of a node: since when PostgreSQL, which has had a synchronous standby, has none, in milliseconds since 1970. */
   readonly storeStandbyMissingSinceMs?: number
+  /** Of a node: why the cluster may not survive the loss of a machine. Empty: it would. Absent under `aries dev`. */
+  readonly risks?: readonly Risk[]
   /** Of a node that the store does not answer: for how long, and whether its workers still answer reads. */
   readonly storeOutage?: {
     readonly ageMs: number
@@ -469,6 +471,11 @@ export interface NodeStatusInfo {
   }
   /** Of a front: its replaced processes that still have connections. */
   readonly replaced?: readonly ReplacedFrontInfo[]
+}
+
+export interface Risk {
+  readonly cause: 'machines' | 'pin' | 'room' | 'standby' | 'monitor' | 'unknown'
+  readonly words: string
 }
 
 export interface RouteTraffic {

@@ -35,4 +35,13 @@ await t.test('a write that waits for ever is given up, also in the server', OPTI
   }
   await until('only the next write waits', isReplaced, 60_000)
   t.match(test.failure, /timeout/)
+
+  await administer(
+    postgres,
+    'ALTER SYSTEM RESET synchronous_standby_names',
+    'SELECT pg_reload_conf()',
+  )
+  const sessions = "SELECT FROM pg_stat_activity WHERE usename = 'aries_watcher'"
+  const hasEnded = async (): Promise<boolean> => (await administer(postgres, sessions)).length === 0
+  await until('the session of a watcher that no longer tests has ended', hasEnded, 30_000)
 })

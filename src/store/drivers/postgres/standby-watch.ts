@@ -1,26 +1,43 @@
-/** Notices that a store which has had a synchronous standby acknowledges writes without one. */
+/** Notices that a store which has had a synchronous standby acknowledges writes without one, or that its watcher is gone. */
 import pg from 'pg'
 import type { Logger } from '../../../base/log.ts'
+import { unlessWithheld } from './rights.ts'
 import type { Row, Session } from './session.ts'
 
 /** The note is `present`, or since when the standby is missing. Operators delete it by this name. */
-const NOTE = 'synchronous-standby'
+export const STANDBY_NOTE = 'synchronous-standby'
+/** Exists once a watcher has been seen, because the watcher is optional. Operators delete it by this name. */
+export const WATCHER_NOTE = 'watcher'
 const PRESENT = 'present'
 
 /** Every user may read these settings. While a standby is named but away, no write is acknowledged at all. */
 const LOOK = {
   text: `SELECT current_setting('synchronous_standby_names') <> ''
       AND current_setting('synchronous_commit') <> 'local' AS has_standby,
-    (SELECT value FROM aries_meta WHERE name = '${NOTE}') AS note,
+    (SELECT value FROM aries_meta WHERE name = '${STANDBY_NOTE}') AS note,
+    to_regrole('aries_watcher') IS NOT NULL AS has_watcher_role,
     (extract(epoch FROM clock_timestamp()) * 1000)::bigint AS now_ms`,
+}
+
+/** The server ends the watcher's session when that is idle, which it is while the monitor does not answer. */
+const LOOK_FOR_WATCHER = {
+  text: `SELECT EXISTS (SELECT FROM pg_stat_activity WHERE usename = 'aries_watcher') AS is_there,
+    EXISTS (SELECT FROM aries_meta WHERE name = '${WATCHER_NOTE}') AS was_there`,
 }
 
 /** The note must not wait for a standby that is named but dead. A living one gets it before any later write. */
 const IS_LOCAL = "(SELECT set_config('synchronous_commit', 'local', true)) IS NOT NULL"
-const ADD = `INSERT INTO aries_meta SELECT '${NOTE}', $1 WHERE ${IS_LOCAL} ON CONFLICT DO NOTHING`
-const CHANGE = `UPDATE aries_meta SET value = $1 WHERE name = '${NOTE}' AND value = $2 AND ${IS_LOCAL}`
+const ADD = `INSERT INTO aries_meta SELECT $1, $2 WHERE ${IS_LOCAL} ON CONFLICT DO NOTHING`
+const CHANGE = `UPDATE aries_meta SET value = $1 WHERE name = '${STANDBY_NOTE}' AND value = $2 AND ${IS_LOCAL}`
+
+export interface Redundancy {
+  /** It has had a synchronous standby, or has a monitor. */
+  readonly lacksStandby: boolean
+  readonly monitor: 'present' | 'away' | 'unknown'
+}
 
 export class StandbyWatch {
+  redundancy: Redundancy | undefined
   /** See `Store.standbyMissingSinceMs`. */
   missingSinceMs: number | undefined
   readonly #session: Session
@@ -53,13 +70,23 @@ export class StandbyWatch {
     this.#lastNote = note
     if (row['has_standby']) {
       this.missingSinceMs = undefined
-      if (note === null) await this.#write(client, ADD, [PRESENT])
+      if (note === null) await this.#write(client, ADD, [STANDBY_NOTE, PRESENT])
       else if (note !== PRESENT) await this.#write(client, CHANGE, [PRESENT, note])
     } else if (note !== null && /^\d{1,15}$/.test(note)) this.missingSinceMs = Number(note)
     else if (note !== null) {
       this.missingSinceMs ??= Number(row['now_ms'])
       await this.#write(client, CHANGE, [String(this.missingSinceMs), note])
     }
+    const monitor = row['has_watcher_role'] ? await this.#monitor(client) : 'unknown'
+    const lacksStandby = !row['has_standby'] && (note !== null || monitor !== 'unknown')
+    this.redundancy = { lacksStandby, monitor }
+  }
+
+  async #monitor(client: pg.ClientBase): Promise<Redundancy['monitor']> {
+    const result = await unlessWithheld(client.query<Row>(LOOK_FOR_WATCHER))
+    const { is_there: isThere, was_there: wasThere } = result?.rows[0] ?? {}
+    if (isThere && !wasThere) await this.#write(client, ADD, [WATCHER_NOTE, PRESENT])
+    return isThere ? 'present' : wasThere ? 'away' : 'unknown'
   }
 
   /** A server that is read-only or full is asked again at the next check, and the connection stays in use. */

@@ -53,7 +53,7 @@ import { unlessWithheld } from './rights.ts'
 import { type Row, Session, type Statement, UNREACHABLE_MS_MAX } from './session.ts'
 import { BEGIN } from './settings.ts'
 import { SnapshotWatch } from './snapshot-watch.ts'
-import { StandbyWatch } from './standby-watch.ts'
+import { type Redundancy, StandbyWatch } from './standby-watch.ts'
 import { CONNECTIONS_AHEAD } from './url.ts'
 
 /** Channel for evictions. The payload is the id of the node. */
@@ -291,6 +291,10 @@ export class PostgresStore implements Store {
 
   get standbyMissingSinceMs(): number | undefined {
     return this.#standby.missingSinceMs
+  }
+
+  get redundancy(): Redundancy | undefined {
+    return this.#standby.redundancy
   }
 
   get oldSnapshot(): OldSnapshot | undefined {

@@ -3,6 +3,7 @@ import type { ClientBase } from 'pg'
 import type { Logger } from '../../../base/log.ts'
 import { Connector } from '../postgres/connector.ts'
 import { Session } from '../postgres/session.ts'
+import { STANDBY_NOTE, WATCHER_NOTE } from '../postgres/standby-watch.ts'
 import { postgresDescription } from '../postgres/url.ts'
 
 export const TABLES = ['meta', 'nodes', 'jobs', 'workers', 'sections'].map(
@@ -14,7 +15,7 @@ export const ARRIVED = 'arrived'
 /** The note that seals an SQLite file. */
 export const MOVED = 'moved'
 /** The notes about a store itself, which a copy does not get. */
-export const OWN_NOTES = `('schema', 'id', '${ARRIVED}', '${MOVED}')`
+export const OWN_NOTES = `('schema', 'id', '${ARRIVED}', '${MOVED}', '${STANDBY_NOTE}', '${WATCHER_NOTE}')`
 
 /** Limits for the rows of one statement. */
 export const ROWS_MAX = 1_000
