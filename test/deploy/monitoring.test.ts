@@ -124,6 +124,8 @@ t.test(
     const route = 'aries_front_route_requests_total{job="aries",id="f1",route="/a"'
     const up = 'aries_front_upstream_up{job="aries",id="f1"'
     const weight = 'aries_front_upstream_weight{job="aries",id="f1",priority="0"'
+    const runs = 'aries_node_schedule_runs_total{job="aries"'
+    const due = 'aries_node_schedule_due_timestamp_seconds{job="aries",id="n1"'
     const firing = (alertname: string, ...labels: Record<string, string>[]) => ({
       eval_time: '10m',
       alertname,
@@ -156,6 +158,12 @@ t.test(
                 ]
               },
             ),
+            // All nodes report the same runs, and n2 restarts meanwhile.
+            series(`${runs},id="n1",schedule="broken",outcome="failed"}`, '0x20 1x40'),
+            series(`${runs},id="n1",schedule="good",outcome="succeeded"}`, '0+1x60'),
+            series(`${runs},id="n2",schedule="good",outcome="failed"}`, '3x20 stale _x10 3x30'),
+            series(`${due},schedule="stuck"}`, '-600x60'),
+            series(`${due},schedule="good"}`, '60+15x60'),
             series('aries_node_ready{job="aries",id="n1"}', '0x60'),
             series('aries_node_ready{job="aries",id="n2"}', '1x60'),
             series('aries_node_store_refusing{job="aries",id="n1"}', '1x60'),
@@ -174,6 +182,12 @@ t.test(
             firing('AriesRouteHangs', { route: '/hangs', severity: 'critical' }),
             firing('AriesNodeNotReady', { id: 'n1', severity: 'warning' }),
             firing('AriesNoNodeReady'),
+            firing('AriesScheduledRunFailed', {
+              schedule: 'broken',
+              outcome: 'failed',
+              severity: 'warning',
+            }),
+            firing('AriesScheduleOverdue', { schedule: 'stuck', severity: 'warning' }),
             firing('AriesMemberRestartsOften', { id: 'f1', severity: 'warning' }),
             firing('AriesStoreRefusesData', { severity: 'critical' }),
             firing('AriesStoreHasOneCopy', { severity: 'warning' }),
