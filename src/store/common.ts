@@ -95,3 +95,17 @@ export function toNode(row: Row): NodeRecord {
     isRevoked: Number(row['lease_until_ms']) < 0,
   }
 }
+
+/** How many runs of each scheduled command are kept. */
+export const RUNS_KEPT = 10
+
+/** Selects the ids of the newest past jobs. A frequent schedule displaces only its own runs. `json`: the body as JSON. */
+export function keptJobs(json: string, keep: string): string {
+  return `SELECT id FROM (
+      SELECT id, schedule, row_number() OVER (PARTITION BY schedule ORDER BY made_ms DESC, id) AS place
+      FROM (
+        SELECT id, made_ms, CASE WHEN body LIKE '%"kind":"schedule"%' THEN ${json} ->> 'module' END AS schedule
+        FROM aries_jobs WHERE state IN ('ended', 'lost')
+      ) AS past
+    ) AS ranked WHERE place <= CASE WHEN schedule IS NULL THEN ${keep} ELSE ${RUNS_KEPT} END`
+}

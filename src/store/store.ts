@@ -234,7 +234,7 @@ export interface JobStore {
   /** The next jobs that need at most `room`: the highest priority first, then the oldest. */
   queuedJobs(room: JobRoom, limit: number): Promise<JobRecord[]>
   writeJob(write: JobWrite): Promise<JobWriteResult>
-  /** Deletes past jobs beyond the newest `keep`, and those older than `keepMs`. */
+  /** Deletes past jobs beyond the newest `keep`, and those older than `keepMs`. Each schedule has `RUNS_KEPT` of its own. */
   forgetJobs(keep: number, keepMs: number): Promise<void>
 }
 

@@ -142,6 +142,19 @@ export async function jobRules(t: Test, store: Store, other: Store): Promise<voi
     t.equal((await store.job(live))?.state, 'running', 'what lives stays')
   })
 
+  await t.test('the runs of a schedule displace only its own', async (t) => {
+    const by = await active()
+    const ended = (body: object) => nextJob(by, { state: 'ended', body: JSON.stringify(body) })
+    const ids = [
+      await ended({ module: 'often', args: ['"kind":"schedule"', '\ud800'] }),
+      await ended({ kind: 'schedule', module: 'rare' }),
+    ]
+    for (let i = 0; i < 11; i++) ids.push(await ended({ kind: 'schedule', module: 'often' }))
+    await store.forgetJobs(1, 60_000)
+    const kept = (await store.jobs('past', 20)).map(({ id }) => id)
+    t.strictSame(kept, ids.toSpliced(2, 1).toReversed())
+  })
+
   await t.test('refuses invalid jobs', async (t) => {
     const by = await active()
     for (const bad of [

@@ -51,7 +51,9 @@ export const jobsSchema = z
       ),
     keep: integer(1, 10_000)
       .default(500)
-      .describe('Number of finished jobs that are kept, with their output.'),
+      .describe(
+        'Number of finished jobs that are kept, with their output. Each scheduled command keeps its last ten runs besides.',
+      ),
     keepHours: quantity('h', 1, 8_760)
       .default(168)
       .describe('Maximum time that a finished job is kept, counted from its start.'),

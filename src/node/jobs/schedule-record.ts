@@ -1,9 +1,8 @@
 /** What the store knows of one scheduled command, and how that changes. Pure. */
 import { isDeepStrictEqual } from 'node:util'
 import { type AlarmRule, nextTimeMs } from '../../base/alarm-rule.ts'
+import { RUNS_KEPT } from '../../store/common.ts'
 import type { RunEnd, ScheduledRun } from '../../wire/runs.ts'
-
-const RUNS_KEPT = 10
 
 export interface ScheduleRecord {
   /** Null: the configuration no longer has the schedule. */

@@ -1,4 +1,5 @@
 import { checkCount, checkJob } from '../../arguments.ts'
+import { keptJobs } from '../../common.ts'
 import type {
   JobList,
   JobRecord,
@@ -75,8 +76,7 @@ const WRITE = {
 const FORGET = {
   text: `DELETE FROM aries_jobs
     WHERE state IN ('ended', 'lost') AND (made_ms < ${NOW_MS} - $2::bigint OR id NOT IN (
-      SELECT id FROM aries_jobs WHERE state IN ('ended', 'lost')
-      ORDER BY made_ms DESC, id LIMIT $1))`,
+      ${keptJobs('body::json', '$1')}))`,
 }
 
 export async function readJob(session: Session, id: string): Promise<JobRecord | undefined> {

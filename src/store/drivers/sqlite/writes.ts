@@ -1,5 +1,11 @@
 import type { DatabaseSync, StatementSync } from 'node:sqlite'
-import { claimRefusal, LAST_EPOCH, refusedClaim, TEST_SECTION_BYTES } from '../../common.ts'
+import {
+  claimRefusal,
+  keptJobs,
+  LAST_EPOCH,
+  refusedClaim,
+  TEST_SECTION_BYTES,
+} from '../../common.ts'
 import { lastNodeHash, wakeText } from '../../released.ts'
 import type {
   ClaimRequest,
@@ -109,8 +115,7 @@ export class Writes {
     )
     this.#forgetJobs = db.prepare(
       `DELETE FROM aries_jobs WHERE state IN ('ended', 'lost') AND (made_ms < ? OR id NOT IN (
-         SELECT id FROM aries_jobs WHERE state IN ('ended', 'lost')
-         ORDER BY made_ms DESC, id LIMIT ?))`,
+         ${keptJobs('body', '?')}))`,
     )
   }
 
