@@ -131,6 +131,9 @@ export async function dev(options: DevOptions): Promise<number> {
     if (await choosePorts(config, remark))
       ({ config, mapFile } = await devConfig(options, fingerprints))
     await checkPorts(config)
+    const first = config.map.fronts[0] ?? config.map.nodes[0]!
+    const admin = formatAddress(first.host, first.admin)
+    markDev(config.file, admin)
     const { free: upstreams, taken } = await demoUpstreams(config)
     const logFolder = join(dataFolder(config), 'logs')
     build = new ProjectBuild(remark, dataFolder(config))
@@ -149,13 +152,7 @@ export async function dev(options: DevOptions): Promise<number> {
       restart,
       ...map,
     })
-    const { host, admin } = config.map.fronts[0] ?? config.map.nodes[0]!
-    markDev(config.file, formatAddress(host, admin))
-    deploys = new AutoDeploy(
-      remark,
-      { admin: formatAddress(host, admin), config: config.file },
-      build,
-    )
+    deploys = new AutoDeploy(remark, { admin, config: config.file }, build)
     const ready = await Promise.race([
       // The files are watched from now on, so that no save is missed.
       Promise.all([cluster.start(), deploys.set(config)]).then(() => true),

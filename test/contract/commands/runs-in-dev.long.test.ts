@@ -79,4 +79,11 @@ await t.test('with other machines in the files, an option has to say which is me
   const named = { stderr: /^cluster production at / }
   t.match(await run('run', '--remote', '--', 'true'), named)
   t.match(await run('schedules', 'nightly', '--run', '--remote'), named)
+
+  dev.process.kill()
+  await dev.ended
+  appendFileSync(config, 'push: { build: echo building; sleep 60 }\n')
+  const building = startDev(t, config, cwd)
+  await until('it builds', () => building.stderr.includes('building'), DEV_TIMEOUT_MS / 4)
+  t.match(await run('run', '--', 'true'), refusal, 'also before `aries dev` is ready')
 })
