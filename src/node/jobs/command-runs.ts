@@ -265,9 +265,10 @@ export class CommandRuns {
     }
     const { words, input, attached, terminal } = spec
     const [module = '', ...args] = words
+    const isLine = args.length === 0 && /[^\w./-]/.test(module)
+    // Without the trap, dash exits with 130 after a program that has handled Ctrl-C, such as psql.
     // `env` takes variables before the program, and reports a missing program as a shell does.
-    const argv =
-      args.length === 0 && /[^\w./-]/.test(module) ? argvOf(module) : ['/usr/bin/env', ...words]
+    const argv = isLine ? argvOf(`trap exit INT; ${module}`) : ['/usr/bin/env', ...words]
     const launch = { argv, ...placeOf(config, 'run') }
     if (!terminal) {
       await this.#begin(

@@ -4,6 +4,7 @@
  */
 import { execFile } from 'node:child_process'
 import { PassThrough, type Readable } from 'node:stream'
+import { shellWord } from '../../base/shell-word.ts'
 import type { Clock, TimerHandle } from '../../base/world.ts'
 import { programProblem } from '../../programs/launch.ts'
 import { CONSOLE_BEAT_MS, CONSOLE_SILENCE_MS, type Terminal, windowOf } from '../../wire/runs.ts'
@@ -30,9 +31,8 @@ export async function onTerminal(
 ): Promise<Launch | undefined> {
   if (process.platform !== 'linux' || (await programProblem(['script'], launch))) return undefined
   const { argv, cwd, env } = launch
-  const quoted = (word: string): string => `'${word.replaceAll("'", "'\\''")}'`
   // `script` runs the line with `$SHELL`, and the user of a service has none that works.
-  const line = `stty sane iutf8 cols ${columns} rows ${rows}; tty; exec ${argv.map(quoted).join(' ')}`
+  const line = `stty sane iutf8 cols ${columns} rows ${rows}; tty; exec ${argv.map(shellWord).join(' ')}`
   return {
     argv: ['script', '-qefc', line, '/dev/null'],
     cwd,
