@@ -481,6 +481,7 @@ export function nodeParts(
       acceptedRelease: () => migrations()?.accepted,
       acceptedVariables: () => migrations()?.acceptedVariables,
       refusal: () => admission.refusal(),
+      evictIfDead: async (run) => lease.isSteady && ownership.evictions.hasDied(run),
     },
   )
   const concurrency = (): number => config().move.concurrency

@@ -158,6 +158,8 @@ async function runSeed(seed: number): Promise<SeedResult> {
       node: id,
       incarnation: () => lease.incarnation,
       newId: () => `${++ids}`,
+      // `strike` evicts nodes at any time.
+      evictIfDead: async () => {},
       commands: () => node.rules && new Map(Array.from(node.rules, commandOf)),
     })
     const node: SimNode = { process, scheduler, rules: accepted, isDrained: false }

@@ -24,7 +24,7 @@ import type { Placer } from '../placement/placer.ts'
 import { Console, onTerminal } from './console.ts'
 import { type JobTable, newJob, newJobId } from './job-table.ts'
 import type { OwnJobs, RunStart } from './own-jobs.ts'
-import { type ScheduledCommand, Scheduler } from './scheduler.ts'
+import { type ScheduledCommand, Scheduler, type SchedulerInit } from './scheduler.ts'
 
 /** A node leaves a due time to each cheaper node for so long, and to at most `CHEAPER_MAX` of them. */
 const TURN_MS = 400
@@ -61,10 +61,8 @@ interface CommandRunsDeps {
   readonly world: World
 }
 
-interface CommandRunsInit {
-  readonly node: string
+interface CommandRunsInit extends Pick<SchedulerInit, 'node' | 'incarnation' | 'evictIfDead'> {
   readonly isDev: boolean
-  readonly incarnation: () => number
   /** The configuration in force, which may be that of a release on trial. */
   readonly currentConfig: () => Config
   readonly acceptedRelease: () => string | undefined

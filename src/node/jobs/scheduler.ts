@@ -41,10 +41,12 @@ interface SchedulerDeps {
   readonly world: World
 }
 
-interface SchedulerInit {
+export interface SchedulerInit {
   readonly node: string
   readonly incarnation: () => number
   readonly newId: () => string
+  /** For a node whose lease has run out, and which could still renew it. */
+  readonly evictIfDead: (run: ScheduledRun) => Promise<unknown>
   /** Undefined: this node does not have the accepted configuration. */
   readonly commands: () => ReadonlyMap<string, ScheduledCommand> | undefined
 }
@@ -238,10 +240,14 @@ export class Scheduler {
   }
 
   /** Whether no process of a run can be left, if this process has not started it. */
-  async #isGone({ node, incarnation }: ScheduledRun): Promise<boolean> {
+  async #isGone(run: ScheduledRun): Promise<boolean> {
+    const { node, incarnation } = run
     if (node === this.#init.node && incarnation === this.#init.incarnation()) return true
     const now = (await this.#deps.store.nodes()).find(({ id }) => id === node)
-    return now?.incarnation !== incarnation || (now.status !== 'active' && now.leaseLeftMs < 0)
+    if (now?.incarnation !== incarnation) return true
+    if (now.leaseLeftMs >= 0) return false
+    if (now.status === 'active') await this.#init.evictIfDead(run)
+    return now.status !== 'active'
   }
 
   #lost(why: string): RunEnd {
