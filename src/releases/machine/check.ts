@@ -126,9 +126,11 @@ async function examine(check: Check): Promise<Checked> {
   const needsDeploy = hasOtherCode || hasOldEnvironment
   if (role === 'front') warnings.push(...(await checkFront(config, before)))
   else {
-    if (needsDeploy) await checkPrograms(config, id)
+    // A schedule changes without a deploy, and holds no rollback up.
+    const schedules = check.isRollback ? {} : config.schedules
+    await checkPrograms({ ...config, schedules, ...(!needsDeploy && { commands: new Map() }) }, id)
     // The running copies stay, and the release may add a guard.
-    else if (!check.isRollback) {
+    if (!needsDeploy && !check.isRollback) {
       const open = openCommands(config, serving?.view.self.copies ?? [])
       if (open.length > 0) refuse(open.join('\n'))
     }
