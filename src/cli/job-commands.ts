@@ -3,7 +3,7 @@ import { isAbsolute, resolve } from 'node:path'
 import { harmless } from '../admin/text.ts'
 import { AriesError } from '../base/errors.ts'
 import { OutputDecoder } from '../node/commands/relay/job-output.ts'
-import { exitCodeOfJob, type JobInfo, type JobSpec } from '../wire/job.ts'
+import { exitCodeOfJob, INPUT_INTERRUPTED, type JobInfo, type JobSpec } from '../wire/job.ts'
 import type { Terminal } from '../wire/runs.ts'
 import { type AdminClient, changing, withClient } from './admin/client.ts'
 import { nameCluster } from './admin/which-cluster.ts'
@@ -113,8 +113,12 @@ export async function run(
       const { id } = await submit(client)
       signals.setJob(id)
       let sends = input
+      let hasLoss = false
       const job = await followJob(client, id, {
         whole: true,
+        onLoss: () => {
+          hasLoss = true
+        },
         onRunning: () => {
           if (sends) sendInput(client, id)
           sends = false
@@ -125,7 +129,13 @@ export async function run(
         const info = await client.call('cluster').catch(() => undefined)
         remark(JSON.stringify({ cluster: info?.cluster, ...job }))
       }
-      return endOf(job, json, input && process.stdin.bytesRead > 0)
+      const hadInput = input && process.stdin.bytesRead > 0
+      const code = endOf(job, json, hadInput)
+      hasLoss ||= hadInput && job.why === INPUT_INTERRUPTED
+      // Half a dump must not pass for a whole one.
+      if (code !== 0 || !isCommand || !hasLoss) return code
+      const words = `job ${id} has ended with code 0, but its input or output is not complete`
+      throw new AriesError('ARIES_E_JOB_LOST', words)
     } finally {
       signals.removeHandlers()
       process.stdin.destroy()

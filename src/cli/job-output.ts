@@ -26,18 +26,24 @@ interface FollowOptions {
   /** The job waits for this terminal instead of dropping output. */
   readonly whole?: boolean
   readonly onRunning?: (job: JobInfo) => void
+  /** Output is missing, or may be. */
+  readonly onLoss?: () => void
 }
 
 /** Prints the output until the job has ended. Resolves with its final state. */
 export async function followJob(
   client: AdminClient,
   id: string,
-  { tail, onRunning, whole = false, printFrame = printText }: FollowOptions = {},
+  { tail, onRunning, onLoss, whole = false, printFrame = printText }: FollowOptions = {},
 ): Promise<JobInfo> {
   const printed = new Set<string>()
   const printOnce = (text: string): void => {
     if (!printed.has(text)) remark(text)
     printed.add(text)
+  }
+  const print: PrintFrame = (frame) => {
+    if (frame.stream === STREAM.gap) onLoss?.()
+    return printFrame(frame)
   }
   let decoder = new OutputDecoder()
   let runs = 0
@@ -56,10 +62,11 @@ export async function followJob(
       const follow = isRunning ? (whole ? 'whole' : 'true') : 'false'
       try {
         // A job that never started has no output.
-        if (job.node !== null) await printOutput(client, id, decoder, follow, printFrame)
+        if (job.node !== null) await printOutput(client, id, decoder, follow, print)
       } catch (error) {
         const { message } = toAriesError(error)
         printOnce(`the output of job ${id} cannot be read${isRunning ? ' now' : ''}: ${message}`)
+        if (!isRunning) onLoss?.()
       }
       if (!isRunning) return job
     }

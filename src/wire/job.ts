@@ -10,6 +10,8 @@ const MODULE_BYTES_MAX = 4_096
 const PRIORITY_MAX = 1_000
 /** Most jobs in one response. */
 export const JOBS_LIMIT_MAX = 10_000
+/** A `why` of a job. */
+export const INPUT_INTERRUPTED = 'its standard input was interrupted'
 const ENDING: ReadonlySet<string> = new Set(['SIGINT', 'SIGKILL', 'SIGQUIT', 'SIGTERM'])
 
 /** The parameters of a job. */

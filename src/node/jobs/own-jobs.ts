@@ -9,7 +9,13 @@ import { environmentForCode } from '../../config/environment.ts'
 import type { Config } from '../../config/schema.ts'
 import { formatQuantity } from '../../config/text/units.ts'
 import type { JobRoom } from '../../store/store.ts'
-import { isEnding, type JobInfo, type JobUsage, type PushJob } from '../../wire/job.ts'
+import {
+  INPUT_INTERRUPTED,
+  isEnding,
+  type JobInfo,
+  type JobUsage,
+  type PushJob,
+} from '../../wire/job.ts'
 import type { RunInfo } from '../../wire/runs.ts'
 import { readOutput } from '../commands/relay/job-output.ts'
 import type { JobEnd, JobStart } from '../commands/relay/relay-ipc.ts'
@@ -332,7 +338,7 @@ export class OwnJobs {
       for await (const piece of pieces) if (!(await this.#deps.relay.input(id, piece))) return true
     } catch {
       // A terminal that disconnects ends the input, but not the job.
-      job.why ??= 'its standard input was interrupted'
+      job.why ??= INPUT_INTERRUPTED
     }
     await this.#deps.relay.input(id, undefined)
     return true
