@@ -2,11 +2,12 @@
 import { spawn } from 'node:child_process'
 import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import t, { type Test } from 'tap'
-import { cleanEnv, MAIN, startAries } from '../../helpers/aries.ts'
+import t from 'tap'
+import { startAries } from '../../helpers/aries.ts'
 import { isAlive } from '../../helpers/exit.ts'
 import { until } from '../../helpers/until.ts'
 import { KEY } from '../releases/fleet.ts'
+import { openConsole } from './console.ts'
 import { Shop } from './shop.ts'
 
 const WAIT_MS = 25_000
@@ -50,30 +51,6 @@ async function startLong(): Promise<Run & { pid: number }> {
   if (code !== 0) throw new Error(stderr)
   await until('it runs', () => linesOf('long').length > 0, WAIT_MS)
   return { ...JSON.parse(stdout), pid: Number(linesOf('long')[0]!.split(' ')[1]) }
-}
-
-/** Runs `aries run -- …` on a pseudo-terminal of 100 columns. */
-function openConsole(t: Test, words: string) {
-  const line = `stty cols 100 rows 30; tty; exec ${process.execPath} ${MAIN} run -- ${words}`
-  const child = spawn('script', ['-qefc', line, '/dev/null'], {
-    cwd: fleet.project,
-    env: cleanEnv({ ARIES_CLUSTER_KEY: KEY, TERM: 'xterm' }),
-  })
-  t.teardown(() => void child.kill('SIGKILL'))
-  let screen = ''
-  child.stdout.on('data', (text) => {
-    screen += text
-  })
-  const shows = async (pattern: RegExp): Promise<string> => {
-    await until(`the console shows ${pattern}`, () => pattern.test(screen), WAIT_MS).catch(
-      (error) => {
-        throw new Error(`${error.message}: ${JSON.stringify(screen.slice(-2_000))}`)
-      },
-    )
-    return pattern.exec(screen)!.at(-1)!
-  }
-  const ended = new Promise((resolve) => child.once('exit', resolve))
-  return { child, shows, ended, type: (keys: string) => child.stdin.write(keys) }
 }
 
 await t.test('each due time runs once, and failures and skips are reported', async (t) => {
@@ -183,7 +160,7 @@ await t.test('runs get the accepted code and variables, and not those on trial',
 })
 
 await t.test('a console has Ctrl-C and the size of the window, and is not stored', async (t) => {
-  const { shows, type, ended } = openConsole(t, 'bash --norc')
+  const { shows, type, ended } = openConsole(t, fleet, '-- bash --norc')
   const device = await shows(/\/dev\/pts\/\d+/)
   await shows(/bash-\S+[$#] /)
   type('unset HISTFILE; stty size; echo job=$ARIES_JOB secret-$((6 * 7))\r')
@@ -208,7 +185,7 @@ await t.test('a console has Ctrl-C and the size of the window, and is not stored
 })
 
 await t.test('a console ends with its terminal', async (t) => {
-  const { shows, type, child } = openConsole(t, 'NODE_REPL_HISTORY= node')
+  const { shows, type, child } = openConsole(t, fleet, '-- NODE_REPL_HISTORY= node')
   await shows(/> /)
   type(
     `process.on('SIGHUP', () => process.exit(fs.writeFileSync('${at('hung-up')}', ''))); 'pid=' + process.pid + ';'\r`,
