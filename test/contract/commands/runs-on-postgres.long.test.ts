@@ -8,7 +8,6 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import t from 'tap'
 import { stringify } from 'yaml'
-import { CONSOLE_BEAT_MS, CONSOLE_SILENCE_MS } from '../../../src/wire/runs.ts'
 import { cleanEnv, MAIN } from '../../helpers/aries.ts'
 import { withHeuristics } from '../../helpers/cluster.ts'
 import { isAlive } from '../../helpers/exit.ts'
@@ -95,7 +94,8 @@ const frozen = openConsole(t, fleet, `--node n1 -- 'echo program=$$.; exec sleep
 const frozenPid = Number(await frozen.shows(/program=(\d+)\./))
 process.kill(Number(await frozen.shows(/client=(\d+)/)), 'SIGSTOP')
 t.teardown(() => void frozen.child.kill('SIGCONT'))
-const idleEnough = sleep(CONSOLE_SILENCE_MS + 3 * CONSOLE_BEAT_MS)
+// Longer than a console may be silent.
+const idleEnough = sleep(45_000)
 
 /** Resolves when the command has begun, and its connection is cut. */
 async function cutOff(line: string, input: 'pipe' | 'ignore') {
