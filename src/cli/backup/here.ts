@@ -90,18 +90,22 @@ async function keepDaily(store: string | undefined, folder: string): Promise<str
   return `${join(folder, name)} has the store`
 }
 
-/** Deletes files of `spare`, as far as that is needed. */
-function makeRoom(size: number, folder: string, [oldest, ...spare]: readonly string[]): void {
+/** Deletes the first files of `spare`, as far as that is needed, and none if it would not be enough. */
+function makeRoom(size: number, folder: string, spare: readonly string[]): void {
   const { bavail, bsize } = fs.statfsSync(folder)
-  const lacking = size + SPARE_BYTES - bavail * bsize
-  if (lacking <= 0) return
-  if (oldest === undefined)
-    throw new AriesError(
-      'ARIES_E_FILE',
-      `a copy of the store needs ${bytes(lacking)} more on the disk of ${folder}; delete files, or enlarge the disk`,
-    )
-  fs.rmSync(oldest)
-  makeRoom(size, folder, spare)
+  let lacking = size + SPARE_BYTES - bavail * bsize
+  const doomed: string[] = []
+  while (lacking > 0) {
+    const oldest = spare[doomed.length]
+    if (oldest === undefined)
+      throw new AriesError(
+        'ARIES_E_FILE',
+        `a copy of the store needs ${bytes(lacking)} more on the disk of ${folder}; delete files, or enlarge the disk`,
+      )
+    doomed.push(oldest)
+    lacking -= fs.statSync(oldest).size
+  }
+  for (const file of doomed) fs.rmSync(file)
 }
 
 /** Writes its state at one moment to an SQLite file, while the nodes write. */

@@ -58,6 +58,7 @@ export default async (t: Test, lab: Lab): Promise<void> => {
   await server.run(`mkdir /var/backups/aries; mount -t tmpfs -o size=1m full /var/backups/aries
     cd /var/backups/aries; touch 2020-01-01.db 2020-01-02.db; ! systemctl start aries-backup`)
   t.match(await laptop.try('aries status --check'), { code: 1, stdout: /daily backup .* failed/ })
+  t.match(await server.run('ls /var/backups/aries'), '2020-01-01', 'no copy is deleted in vain')
   await server.run('umount /var/backups/aries; systemctl start aries-backup')
   t.notMatch(await laptop.run('aries status'), /backup/)
 
