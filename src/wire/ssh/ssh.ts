@@ -190,6 +190,11 @@ export class Ssh {
     }, SILENT_MS)
     const begun = Promise.withResolvers<Remote>()
     let hasBegun = false
+    // The images of many clouds give root no shell, and say here whom to log in as.
+    let greeting = ''
+    child.stdout.once('data', (piece: Buffer) => {
+      greeting = piece.toString().trim()
+    })
     const stdout = child.stdout.pipe(
       afterBegin(() => {
         clearInterval(showing)
@@ -208,7 +213,7 @@ export class Ssh {
       process.off('exit', kill)
       child.stderr.destroy()
       const said = stderr.split(BEGIN).at(-1)!.replaceAll('\r', '').trim()
-      if (!hasBegun) throw loginFailure(destination, said)
+      if (!hasBegun) throw loginFailure(destination, `${greeting}\n${said}`.trim())
       if (code === null || code === SSH_FAILED)
         throw new AriesError('ARIES_E_SSH', `ssh ${destination} was cut off${said && `: ${said}`}`)
       if (as === undefined || code === 0 || !isSudoFailure(said)) return { code, stderr: said }

@@ -6,6 +6,7 @@ import { aries } from '../../helpers/aries.ts'
 
 const SSH = `#!/bin/sh
 [ "$1" != -G ] || { printf 'hostname 127.0.0.1\\ncontrolpath none\\n'; exit; }
+[ "$SYSTEM" != cloud ] || { echo 'Please login as the user "ubuntu".'; exit 142; }
 echo aries-ssh-begins
 case $(cat) in
   *os-release*) printf 'system %s\\narch arm64\\nsystemd\\ninstalled %s\\nnow %s\\n' "$SYSTEM" "$INSTALLED" "$(date +%s)" ;;
@@ -69,4 +70,9 @@ t.test('a wrong option for several machines is refused before any is asked', asy
     t.match(outcome, { code: 2, stderr })
     t.notMatch(outcome.stderr, 'secret')
   }
+})
+
+t.test('it shows what an image says in place of a shell for root', async (t) => {
+  const outcome = await aries(['setup', 'root@shop', '--dry-run'], on('cloud'))
+  t.match(outcome, { code: 1, stderr: 'login as the user "ubuntu"' })
 })
