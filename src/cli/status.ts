@@ -65,7 +65,10 @@ async function otherFronts(
 
 /** The traffic is that of all fronts, and is left out while there is none. */
 function routesTable(routes: readonly RouteInfo[], members: readonly NodeStatusInfo[]): string {
-  const fronts = members.flatMap(({ traffic }) => (traffic ? [traffic] : []))
+  // Beside a running member of 0.9.0, it would be incomplete.
+  const isKnown =
+    routes.every(({ row }) => row) && members.every((each) => each.role !== 'front' || each.traffic)
+  const fronts = members.flatMap(({ traffic }) => (isKnown && traffic ? [traffic] : []))
   const used = new Set(fronts.flatMap((traffic) => Object.keys(traffic)))
   const rows = [
     ...routes.map((route, i) => ({

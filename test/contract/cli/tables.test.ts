@@ -53,6 +53,12 @@ t.test('status asks the other fronts themselves, and shows links and each note o
   t.match(stdout, /\nWARNINGS\n {2}f1: the store cannot be reached\n$/)
 })
 
+t.test('status has no columns for traffic that a member of 0.9.0 cannot name', async (t) => {
+  const traffic = { '/hello': { requestsPerSecond: 1 } }
+  const { stdout } = await shown(t, { 'GET /api/status': [{ ...STATUS[0]!, traffic }] }, 'status')
+  t.match(stdout, /^ROUTE +KIND /m)
+})
+
 t.test('generations are compared within a node, because each counts its own', async (t) => {
   const n1 = STATUS[1]!
   const processes = n1.processes.map((each) => ({ ...each, generation: 2 }))
