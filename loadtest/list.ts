@@ -41,7 +41,7 @@ export const BENCHMARKS: readonly (Program & { readonly minutes: number })[] = [
   bench('scaling', 10, 'throughput of 1, 2, 4 and 8 equal nodes, for tasks and workers'),
   bench('keys', 10, 'memory and speed while a million keys are used once'),
   bench('sleepers', 2, 'a deploy, a drain and a failover with 100,000 sleeping workers'),
-  bench('page', 19, 'CPU that an open admin page costs, with 10,000 workers and 200 routes (root)'),
+  bench('page', 4, 'CPU that an open admin page costs, with 10,000 workers and 200 routes (root)'),
   bench('hosts', 9, 'workers in 1 to 16 host processes of a node'),
   bench('sizing', 3, 'memory of each process, and the requests that a core of it carries'),
   bench('growth', 7, 'workers that grow unevenly on nodes of unequal memory'),
