@@ -55,6 +55,14 @@ groups:
           description: >-
             New writes are certain to be only on the primary's disk. Bring the standby back, or see
             "When the store has one copy" in docs/reference/stores.md.
+      # A pin or a single machine is a choice, and a dead member has its own alert.
+      - alert: AriesCannotLoseMachine
+        expr: max by (job, cause) (aries_node_machine_loss_risk{cause=~"monitor|standby|room"}) == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }} would not survive the loss of a machine: {{ $labels.cause }}"
+          description: "`aries status` shows why."
       # The dead have no metrics. Who was a node tells the last day, who is alive `up` and the others.
       - alert: AriesAllNodesDown
         expr: |

@@ -51,6 +51,12 @@ export const NODE_METRICS: MetricTable<NodeFigures> = [
     standbyMissingSeconds,
   ),
   gauge(
+    'aries_node_machine_loss_risk',
+    '1 for each cause for which the cluster may not survive the loss of a machine: `monitor`, `standby`, `room`, `pin`, `machines` or `unknown`.',
+    (f) => by('cause', Object.fromEntries(f.risks.map(({ cause }) => [cause, 1]))),
+    'cause',
+  ),
+  gauge(
     'aries_node_workers',
     'Workers open on this node, awake or asleep.',
     (f) => by('state', { awake: f.workers - f.host.asleep, asleep: f.host.asleep }),

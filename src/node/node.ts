@@ -4,13 +4,13 @@ import { sleep } from '../base/world.ts'
 import { withFormerlyScheduled } from '../config/classes.ts'
 import { currentEnvironment } from '../config/environment.ts'
 import type { Config } from '../config/schema.ts'
-import { storeAtStart } from '../config/store.ts'
+import { sqliteFile, storeAtStart } from '../config/store.ts'
 import { bindOf } from '../config/text/places.ts'
 import type { NodeCode } from '../member/release-follower.ts'
 import { wasReleasedBy } from '../store/released.ts'
 import { delayOf, withoutOutput } from '../wire/copies.ts'
 import type { Peers } from '../wire/peers.ts'
-import type { DrainReport, NodeStatusInfo } from '../wire/rpc.ts'
+import type { DrainReport, NodeStatusInfo, Risk } from '../wire/rpc.ts'
 import { commandFailures, commandFigures, commandNotes } from './commands/command-notes.ts'
 import { CopyRequests } from './copy-requests.ts'
 import type { NodeDeps, NodeInit } from './init.ts'
@@ -18,6 +18,7 @@ import { recoveryFiles } from './ownership/recovery.ts'
 import { type NodeParts, nodeParts } from './parts.ts'
 import { ownerAnswers, rpcHandlers } from './rpc-handlers.ts'
 import { RpcServer } from './rpc-server.ts'
+import { risksOf } from './survival.ts'
 
 /** Long enough for gossip to reach every member. */
 const WITHDRAW_MS = 300
@@ -343,6 +344,7 @@ export class Node {
       ...(standbyMissingSinceMs !== undefined && {
         storeStandbyMissingSinceMs: standbyMissingSinceMs,
       }),
+      ...(!this.#init.isDev && { risks: this.#risks() }),
       ...(codeWarnings.length > 0 && { codeWarnings }),
       ...(lease.trouble !== undefined && { storeOutage: this.#parts.outage.status }),
       processes: [...this.#parts.oldProcesses.describe(children.infos), ...this.#parts.relay.infos],
@@ -350,6 +352,18 @@ export class Node {
         copies: copies.infos,
         copyRequests: this.#copyRequests.inFlight,
       }),
+    })
+  }
+
+  #risks(): Risk[] {
+    const { member, store } = this.#deps
+    const { commands = [], classes } = member.config
+    const redundancy = this.#parts.lease.trouble === undefined ? store.redundancy : undefined
+    return risksOf({
+      members: member.gossip.members(),
+      commands,
+      classes,
+      store: sqliteFile(this.#storeUrl) === undefined ? redundancy : 'file',
     })
   }
 
@@ -386,9 +400,10 @@ export class Node {
   /** Figures for `/metrics`. */
   figures() {
     const { open, mover, takeover, ownership, children, jobs, writeTest } = this.#parts
-    const { ready, processes } = this.status()
+    const { ready, processes, risks = [] } = this.status()
     return {
       ready,
+      risks,
       isStoreRefusing: writeTest.refusal !== undefined,
       storeStandbyMissingSinceMs: this.#deps.store.standbyMissingSinceMs,
       processes,

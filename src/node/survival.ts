@@ -4,7 +4,7 @@ import { isMinority, isSeen, quorumOf, votersOf } from '../gossip/quorum.ts'
 import type { KnownMember, LoadVector } from '../gossip/types.ts'
 import { MEMORY_FULL } from '../placement/limits.ts'
 import { USABLE_SHARE } from '../sickness/room.ts'
-import type { Redundancy } from '../store/drivers/postgres/standby-watch.ts'
+import type { Redundancy } from '../store/store.ts'
 import type { Risk } from '../wire/rpc.ts'
 
 type Pinned = Iterable<readonly [name: string, { readonly pin?: readonly string[] | undefined }]>

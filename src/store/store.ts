@@ -251,6 +251,12 @@ export interface OldSnapshot {
   readonly ageMs: number | undefined
 }
 
+export interface Redundancy {
+  /** It has had a synchronous standby, or has a monitor. */
+  readonly lacksStandby: boolean
+  readonly monitor: 'present' | 'away' | 'unknown'
+}
+
 export interface Store extends JobStore {
   /** For logs and `aries status`. Never contains a password. */
   readonly description: string
@@ -262,6 +268,8 @@ export interface Store extends JobStore {
   readonly oldSnapshot?: OldSnapshot | undefined
   /** Since when a store that has had a synchronous standby has none, by the server's wall clock. As current as `oldSnapshot`. */
   readonly standbyMissingSinceMs?: number | undefined
+  /** As current as `oldSnapshot`. */
+  readonly redundancy?: Redundancy | undefined
   /**
    * Whether an old snapshot keeps so many of this process's commits for the worker that further ones can be slow. False with
    * only one connection, where a transaction of their own would delay the other workers even more.

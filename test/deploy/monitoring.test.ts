@@ -169,6 +169,9 @@ t.test(
             series('aries_node_store_refusing{job="aries",id="n1"}', '1x60'),
             series('aries_node_store_refusing{job="aries",id="n2"}', '0x60'),
             series('aries_node_store_standby_missing_seconds{job="aries",id="n1"}', '0+15x60'),
+            ...['monitor', 'pin'].map((cause) =>
+              series(`aries_node_machine_loss_risk{job="aries",id="n1",cause="${cause}"}`, '1x60'),
+            ),
             series('process_start_time_seconds{job="aries",id="f1"}', '1x7 _ 2x7 _ 3x7 _ 4x30'),
             series('process_start_time_seconds{job="aries",id="f2"}', '1x20 _ 2x40'),
             series(`${up},upstream="http://b:1"}`, '0x60'),
@@ -191,6 +194,7 @@ t.test(
             firing('AriesMemberRestartsOften', { id: 'f1', severity: 'warning' }),
             firing('AriesStoreRefusesData', { severity: 'critical' }),
             firing('AriesStoreHasOneCopy', { severity: 'warning' }),
+            firing('AriesCannotLoseMachine', { cause: 'monitor', severity: 'warning' }),
             firing('AriesUpstreamUnhealthy', { upstream: 'http://b:1', severity: 'warning' }),
             firing('AriesRouteWithoutUpstream', { route: '/b', severity: 'critical' }),
             firing('AriesAllNodesDown'),

@@ -34,6 +34,9 @@ t.test('one copy of the store is no secret', async (t) => {
     return (await administer(primary, `SELECT ${NOTE}`)).length > 0
   })
   t.equal(await missingSeconds(), 0)
+  const answer = /Survives the loss of any one machine: no, because it has one machine/
+  t.match(await aries(['status', '--check'], { cwd: cluster.dir }), { code: 0, stdout: answer })
+  t.match(await (await ask('/')).text(), answer)
 
   await nameStandbys('')
   await until('the metric shows it', async () => (await missingSeconds()) > 0)

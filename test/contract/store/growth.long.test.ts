@@ -5,6 +5,7 @@ import { cpSync, existsSync, mkdirSync, readdirSync, writeFileSync } from 'node:
 import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
 import { setTimeout as sleep } from 'node:timers/promises'
+import pg from 'pg'
 import t from 'tap'
 import { stringify } from 'yaml'
 import { cleanEnv, MAIN, startAries } from '../../helpers/aries.ts'
@@ -31,6 +32,8 @@ if (!canMakeMachines()) {
 
 const PATIENCE_MS = 60_000
 const WEB = 8080
+/** Longer than `front.ownerTimeoutMs`. */
+const PAUSE_MS = 11_000
 /** A request that waited for the start of a copy would take at least so long. */
 const START_MS = 3_000
 
@@ -133,7 +136,7 @@ fleet.write({
     withHeuristics('none', {
       store: 'sqlite:../.aries/aries.db',
       gossip: { preset: 'lan' },
-      front: { shards: 1, shedLagMs: '1m', ownerTimeoutMs: '1m' },
+      front: { shards: 1, shedLagMs: '1m' },
       host: { spare: false },
       listeners: [{ http: `0.0.0.0:${WEB}` }],
       backends: { chat: { command: 'node server.mjs', count: 1 } },
@@ -190,38 +193,87 @@ await t.test('a database with the data of a cluster is refused', async (t) => {
   t.match(await moveStore(url), { code: 1, stderr: /already has the data of a cluster/ })
 })
 
-await t.test('the cluster grows under load, although its first attempt fails', async (t) => {
-  let keys = 0
-  const clients = {
-    web: keepPosting(() => '/'),
-    chat: keepPosting(() => '/chat'),
-    counter: keepPosting(() => '/counter/a'),
-    fresh: keepPosting(() => `/counter/${keys++}`),
-  }
-  t.match(await moveStore(), { code: 0, stdout: /has a copy/ })
-  for (const machine of ['m2', 'm3']) fleet.setUp(machine, GROWN)
-  await start('n2')
-  fleet.setUp('m1', GROWN)
+await t.test(
+  'the cluster grows under load, although its first attempt fails, and its second is killed',
+  async (t) => {
+    let keys = 0
+    const clients = {
+      web: keepPosting(() => '/'),
+      chat: keepPosting(() => '/chat'),
+      counter: keepPosting(() => '/counter/a'),
+      fresh: keepPosting(() => `/counter/${keys++}`),
+    }
+    t.match(await moveStore(), { code: 0, stdout: /has a copy/ })
+    for (const machine of ['m2', 'm3']) fleet.setUp(machine, GROWN)
+    await start('n2')
+    fleet.setUp('m1', GROWN)
 
-  await administer(postgres, 'ALTER TABLE aries_nodes ADD CONSTRAINT broken CHECK (false)')
-  t.match(await moveStore(), { code: 1, stderr: /serves from SQLite/ })
-  t.equal(await get(WEB, '/counter/late'), '1')
-  await administer(postgres, 'ALTER TABLE aries_nodes DROP CONSTRAINT broken')
-  t.match(await moveStore(), { code: 0, stdout: /stays as a backup/ })
-  await Promise.all(['n3', 'f2', 'f3'].map((id) => start(id)))
-  await untilReady('n1', 'n2', 'n3', 'f2', 'f3')
-  t.match(await moveStore(), { code: 0, stdout: 'the store is in PostgreSQL\n' })
+    await administer(postgres, 'ALTER TABLE aries_nodes ADD CONSTRAINT broken CHECK (false)')
+    t.match(await moveStore(), { code: 1, stderr: /serves from SQLite/ })
+    t.equal(await get(WEB, '/counter/late'), '1')
+    await administer(postgres, 'ALTER TABLE aries_nodes DROP CONSTRAINT broken')
 
-  const [web, chat, counter, fresh] = await Promise.all(Object.values(clients).map((end) => end()))
-  t.comment(`longest waits: ${[web, chat, counter, fresh].map((each) => each!.longestMs)} ms`)
-  t.same([web!.kinds, chat!.kinds, fresh!.kinds], [['v1 red'], ['v1 red'], ['1']])
-  t.ok(web!.longestMs < START_MS, 'no request has waited for a copy')
-  t.same(counter!.answers.filter((answer, i) => answer !== String(i + 1)).slice(0, 3), [])
-  t.same([await get(WEB, '/counter/0'), await get(WEB, '/counter/late')], ['2', '2'])
-  mustTakeTurns(t, fleet.root)
-  using old = new DatabaseSync(FILE)
-  t.throws(() => old.exec('DELETE FROM aries_workers'), /only a backup/)
-  t.notOk(existsSync(fleet.pathOn('m1', 'moving-store')))
+    // The last commit of the move comes after the seal of the file.
+    await administer(
+      postgres,
+      "CREATE FUNCTION hang() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(60); RETURN NULL; END'",
+      'CREATE CONSTRAINT TRIGGER hang AFTER INSERT ON aries_nodes INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION hang()',
+    )
+    const moving = moveStore()
+    const hanging = "FROM pg_stat_activity WHERE wait_event = 'PgSleep'"
+    const hangs = async () => (await administer(postgres, `SELECT ${hanging}`)).length > 0
+    await until('the last commit hangs', hangs, PATIENCE_MS)
+    await fleet.cutPower('n1')
+    await administer(
+      postgres,
+      `SELECT pg_terminate_backend(pid) ${hanging}`,
+      'DROP FUNCTION hang CASCADE',
+    )
+    using old = new DatabaseSync(FILE)
+    t.throws(() => old.exec('DELETE FROM aries_workers'), /only a backup/)
+    await sleep(PAUSE_MS)
+    t.notOk(await isOk(`${HOSTS[1]}:7301`, '/readyz'), 'PostgreSQL is closed, too')
+    await start('n1')
+    t.match(await moving, { code: 0, stdout: /stays as a backup/ })
+    await Promise.all(['n3', 'f2', 'f3'].map((id) => start(id)))
+    await untilReady('n1', 'n2', 'n3', 'f2', 'f3')
+    t.match(await moveStore(), { code: 0, stdout: 'the store is in PostgreSQL\n' })
+
+    const [web, chat, counter, fresh] = await Promise.all(
+      Object.values(clients).map((end) => end()),
+    )
+    t.comment(`longest waits: ${[web, chat, counter, fresh].map((each) => each!.longestMs)} ms`)
+    t.same([web!.kinds, chat!.kinds, fresh!.kinds], [['v1 red'], ['v1 red'], ['1']])
+    t.ok(web!.longestMs < START_MS, 'no request has waited for a copy')
+    t.same(counter!.answers.filter((answer, i) => answer !== String(i + 1)).slice(0, 3), [])
+    t.same([await get(WEB, '/counter/0'), await get(WEB, '/counter/late')], ['2', '2'])
+    mustTakeTurns(t, fleet.root)
+    t.notOk(existsSync(fleet.pathOn('m1', 'moving-store')))
+  },
+)
+
+await t.test('the status says whether a machine may die', async (t) => {
+  const status = () => onMachine('m1', ['status'])
+  const untilAnswer = (words: RegExp) =>
+    until(`it says ${words}`, async () => words.test((await status()).stdout), PATIENCE_MS)
+  const metrics = async () => (await fetch(`http://${HOSTS[0]}:7301/metrics`)).text()
+  // The machines of this test share their cores, which may be busy.
+  t.match(
+    (await status()).stdout,
+    /one machine: (unknown, because Aries cannot see|no, because the others lack the CPU)/,
+  )
+  const url = new URL(postgres.url)
+  await administer(postgres, `CREATE ROLE aries_watcher LOGIN PASSWORD '${url.password}'`)
+  url.username = 'aries_watcher'
+  const watcher = new pg.Client(url.href)
+  await watcher.connect()
+  await untilAnswer(/no, because the store's standby is behind or away/)
+  await watcher.end()
+  await untilAnswer(/WARNINGS\n.*the store's monitor or its watcher is away/s)
+  const risk = /^aries_node_machine_loss_risk\{.*cause="monitor".* 1$/m
+  await until('the metric shows it', async () => risk.test(await metrics()), PATIENCE_MS)
+  await administer(postgres, "DELETE FROM aries_meta WHERE name = 'watcher'")
+  await until('it is forgotten', async () => !risk.test(await metrics()), PATIENCE_MS)
 })
 
 function backupHere(machine: string, input: Buffer, ...args: string[]): Buffer {
@@ -250,6 +302,10 @@ await t.test('a machine serves alone without the store, and then catches up', as
   await until('the push works without them', () => fleet.push().then(Boolean), PATIENCE_MS)
   await fleet.cutPower()
   await postgres.halt('immediate')
+  const servesOnlyNew = async (): Promise<boolean> => {
+    const answers = await Promise.all(Array.from({ length: 40 }, () => get(WEB, '/', HOSTS[1])))
+    return answers.every((answer) => answer === 'v2 red')
+  }
   const { length: ticks } = ticksIn(fleet.root)
 
   await Promise.all([start('f2'), start('n2')])
@@ -261,6 +317,7 @@ await t.test('a machine serves alone without the store, and then catches up', as
 
   await start('n3')
   await until('n3 serves', async () => (await get(WEB, '/', HOSTS[1])) === 'v2 red', PATIENCE_MS)
+  await until('old code gets no requests beside new code', servesOnlyNew, PATIENCE_MS)
   fleet.setUp('m3', { ...GROWN, 'cluster.yaml': clusterOf(3, HOSTS.slice(0, 2)) })
   const hasEnded = () => isOk(`${HOSTS[2]}:7301`, '/healthz').then(() => false, Boolean)
   await until('the removed node has ended', hasEnded, PATIENCE_MS)
@@ -270,8 +327,11 @@ await t.test('a machine serves alone without the store, and then catches up', as
   await until(
     'n2 runs the new release',
     async () => {
-      const answers = await Promise.all(Array.from({ length: 20 }, () => get(WEB, '/', HOSTS[1])))
-      return answers.every((answer) => answer === 'v2 red')
+      const statuses = JSON.parse((await onMachine('m2', ['status', '--json'])).stdout).status
+      const { copies } = statuses.find(({ id }: { id: string }) => id === 'n2')
+      return (
+        copies.every(({ generation }: { generation: number }) => generation > 1) && servesOnlyNew()
+      )
     },
     PATIENCE_MS,
   )

@@ -1,6 +1,7 @@
 /** Notices that a store which has had a synchronous standby acknowledges writes without one, or that its watcher is gone. */
 import pg from 'pg'
 import type { Logger } from '../../../base/log.ts'
+import type { Redundancy } from '../../store.ts'
 import { unlessWithheld } from './rights.ts'
 import type { Row, Session } from './session.ts'
 
@@ -29,12 +30,6 @@ const LOOK_FOR_WATCHER = {
 const IS_LOCAL = "(SELECT set_config('synchronous_commit', 'local', true)) IS NOT NULL"
 const ADD = `INSERT INTO aries_meta SELECT $1, $2 WHERE ${IS_LOCAL} ON CONFLICT DO NOTHING`
 const CHANGE = `UPDATE aries_meta SET value = $1 WHERE name = '${STANDBY_NOTE}' AND value = $2 AND ${IS_LOCAL}`
-
-export interface Redundancy {
-  /** It has had a synchronous standby, or has a monitor. */
-  readonly lacksStandby: boolean
-  readonly monitor: 'present' | 'away' | 'unknown'
-}
 
 export class StandbyWatch {
   redundancy: Redundancy | undefined

@@ -33,6 +33,7 @@ import type {
   NodeRecord,
   OldSnapshot,
   OwnerRecord,
+  Redundancy,
   Release,
   Store,
   StoreTrouble,
@@ -53,7 +54,7 @@ import { unlessWithheld } from './rights.ts'
 import { type Row, Session, type Statement, UNREACHABLE_MS_MAX } from './session.ts'
 import { BEGIN } from './settings.ts'
 import { SnapshotWatch } from './snapshot-watch.ts'
-import { type Redundancy, StandbyWatch } from './standby-watch.ts'
+import { StandbyWatch } from './standby-watch.ts'
 import { CONNECTIONS_AHEAD } from './url.ts'
 
 /** Channel for evictions. The payload is the id of the node. */
