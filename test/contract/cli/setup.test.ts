@@ -59,17 +59,17 @@ t.test('it checks first, and then changes', async (t) => {
 })
 
 t.test('a wrong option for several machines is refused before any is asked', async (t) => {
-  const refusals: [string[], string][] = [
-    [['--store', 'postgres://shop:secret@db/shop'], 'must not have the password'],
-    [['--store', 'postgres://shop@db/shop?password=secret'], '--store'],
-    [['--store', 'sqlite:shop.db'], 'must be a PostgreSQL'],
-    [['--allow-localhost', 'CACHE', '--virtual-ip', '10.0.0.100/24'], 'needs an address'],
-  ]
-  for (const [options, stderr] of refusals) {
-    const outcome = await aries(['setup', ...options], on('debian 13'))
-    t.match(outcome, { code: 2, stderr })
-    t.notMatch(outcome.stderr, 'secret')
-  }
+  const [inUser, inQuery, sqlite, prefix] = await Promise.all([
+    aries(['setup', '--store', 'postgres://shop:secret@db/shop']),
+    aries(['setup', '--store', 'postgres://shop@db/shop?password=secret']),
+    aries(['setup', '--store', 'sqlite:shop.db']),
+    aries(['setup', '--allow-localhost', 'CACHE', '--virtual-ip', '10.0.0.100/24']),
+  ])
+  t.match(inUser, { code: 2, stderr: 'must not have the password' })
+  t.match(inQuery, { code: 2, stderr: '--store' })
+  t.notMatch(inUser.stderr + inQuery.stderr, 'secret')
+  t.match(sqlite, { code: 2, stderr: 'must be a PostgreSQL' })
+  t.match(prefix, { code: 2, stderr: 'needs an address' })
 })
 
 t.test('it shows what an image says in place of a shell for root', async (t) => {

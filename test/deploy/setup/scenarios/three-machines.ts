@@ -25,14 +25,14 @@ export default async (t: Test, lab: Lab): Promise<void> => {
     for (const server of [c, d]) t.same(await server.openPorts(), [22, 80])
 
     const count = Number(await lab.get(`http://${d.address}/counter/a`))
-    await laptop.run('echo secret | aries backup --output ../shop.backup')
+    await laptop.run('echo a long secret | aries backup --output ../shop.backup')
     const { gapsMs } = await withClients(b.address, () => c.cutPower(), 1_000)
     t.ok(
       gapsMs.commands <= 6_000,
       `without the monitor's machine, clients wait ${JSON.stringify(gapsMs)} ms`,
     )
     await Promise.all([a, b, d].map((server) => server.cutPower()))
-    await laptop.run(`echo secret | aries setup ${e.login} --restore ../shop.backup`)
+    await laptop.run(`echo a long secret | aries setup ${e.login} --restore ../shop.backup`)
     t.equal(
       Number(await lab.get(`http://${e.address}/counter/a`)),
       count + 1,
