@@ -35,7 +35,9 @@ t.test('one copy of the store is no secret', async (t) => {
   })
   t.equal(await missingSeconds(), 0)
   const answer = /Survives the loss of any one machine: no, because it has one machine/
-  t.match(await aries(['status', '--check'], { cwd: cluster.dir }), { code: 0, stdout: answer })
+  const [report, warnings = ''] = (await status()).stdout.split('WARNINGS')
+  t.match(report, answer)
+  t.notMatch(warnings, /machine/)
   t.match(await (await ask('/')).text(), answer)
 
   await nameStandbys('')
