@@ -133,13 +133,13 @@ Otherwise also creates a task, a worker and its test. Existing files stay unchan
     .option(
       '--domain <name>',
       "serve this domain by HTTPS, and accept the terms of Let's Encrypt; may be repeated",
-      (name, before: string[] = []) => [...before, name],
+      (name, before?: string[]) => [...(before ?? []), name],
     )
     .option('--store <url>', 'use this PostgreSQL of your own; set-up asks for its password')
     .option(
       '--virtual-ip <address>',
       'let the fronts share this unused address; may be repeated',
-      (address, before: string[] = []) => [...before, address],
+      (address, before?: string[]) => [...(before ?? []), address],
     )
     .option('--allow-localhost <name...>', 'variables that name a service which every machine has')
     .option('--dry-run', 'only check the machines, and show the plan')
