@@ -138,7 +138,7 @@ t.test('a backup of several machines is restored onto one', async (t) => {
   })
 })
 
-t.test('what would not be safe is refused', async (t) => {
+t.test('set-up refuses an unsafe cluster', async (t) => {
   const cases: [ReturnType<typeof plan>, RegExp][] = [
     [plan(ONE, [FIRST, bare(2)]), /two machines cannot .* --store/],
     [plan(ONE, [FIRST, bare(2), bare(2)]), /named twice/],
