@@ -15,12 +15,15 @@ import { openPipe } from './pipe.ts'
 import { ProcessTree } from './process-tree.ts'
 import type { ProcessEntry } from './processes.ts'
 import { recipientsAmong } from './recipients.ts'
+import { Waiting } from './waiting.ts'
 
 /** See `ProcessTree`. */
 const MARK = 'ARIES_PROGRAM_ID'
 const STREAMS = ['stdout', 'stderr'] as const
 /** The last output may still be in its pipe, which other processes may keep open. */
 const OUTPUT_MS = { afterExit: 100, afterEnd: 500 }
+/** The threads of a program that uses fewer cores are not read. */
+const IDLE_CPU = 0.008
 const ERRORS_LENGTH_MAX = 2_000
 /** No process can pass these on, or they undo such a signal. */
 const FOR_ALL: ReadonlySet<string> = new Set(['SIGKILL', 'SIGSTOP', 'SIGCONT'])
@@ -36,6 +39,7 @@ export interface ProgramStart {
   readonly sparesDaemons?: boolean
   /** When memory runs out, the kernel ends the program before the processes of Aries. */
   readonly isKilledFirst?: boolean
+  readonly measuresWaiting?: boolean
 }
 
 /** The program waits while its output is not read. */
@@ -60,6 +64,8 @@ export interface ProgramStop {
 export interface ProgramUsage {
   /** Cores in use. */
   readonly cpu: number
+  /** The cores that it would use if it never waited for one. Absent: it is idle, or `measuresWaiting` is not set. */
+  readonly wantedCpu?: number
   readonly memoryBytes: number
 }
 
@@ -75,16 +81,18 @@ export class Program {
   #ending: Promise<void> | undefined
   #state: 'running' | 'killed' | 'gone' = 'running'
   #measured = { atMs: performance.now(), cpuSeconds: 0 }
+  readonly #measuresWaiting: boolean
+  #waiting: Waiting | undefined
 
   /** Rejects if the system cannot start it. Call `end` and then `closeOutput` for each program that has started. */
   static async start(start: ProgramStart, read: OutputReader): Promise<Program> {
-    const { argv, cwd, hasInput, sparesDaemons, isKilledFirst } = start
+    const { argv, hasInput, sparesDaemons, isKilledFirst } = start
     const id = sparesDaemons ? undefined : randomUUID()
     const pipes = STREAMS.map(openPipe)
     const ends = pipes.map((pipe) => pipe && new Socket({ fd: pipe.read, writable: false }))
     const launch = (): ChildProcess =>
       spawn(argv[0]!, argv.slice(1), {
-        cwd,
+        cwd: start.cwd,
         env: { ...start.env, [MARK]: id },
         stdio: [hasInput ? 'pipe' : 'ignore', ...pipes.map((pipe) => pipe?.write ?? 'pipe')],
         detached: true,
@@ -93,7 +101,7 @@ export class Program {
       const child = isKilledFirst ? spawnKilledFirst(launch) : launch()
       if (child.pid === undefined) throw (await once(child, 'error'))[0]
       const outputs = STREAMS.map((name, i) => ends[i] ?? child[name]!)
-      return new Program(child, { cwd, mark: id && `${MARK}=${id}`, outputs }, read)
+      return new Program(child, start, { mark: id && `${MARK}=${id}`, outputs }, read)
     } catch (error) {
       for (const end of ends) end?.destroy()
       throw error
@@ -104,10 +112,12 @@ export class Program {
 
   private constructor(
     child: ChildProcess,
-    { cwd, mark, outputs }: { cwd: string; mark: string | undefined; outputs: Readable[] },
+    { cwd, measuresWaiting = false }: ProgramStart,
+    { mark, outputs }: { mark: string | undefined; outputs: Readable[] },
     read: OutputReader,
   ) {
     this.pid = child.pid!
+    this.#measuresWaiting = measuresWaiting
     this.#tree = new ProcessTree(this.pid, mark)
     guardSessions(this, this.#tree.sessions)
     // A program need not read its input.
@@ -135,7 +145,13 @@ export class Program {
     const now = { atMs: performance.now(), cpuSeconds: sumOf('cpuSeconds') }
     this.#measured = now
     const cpuMs = 1_000 * Math.max(0, now.cpuSeconds - before.cpuSeconds)
-    return { cpu: cpuMs / (now.atMs - before.atMs), memoryBytes: sumOf('memoryBytes') }
+    const elapsedMs = now.atMs - before.atMs
+    const usage = { cpu: cpuMs / elapsedMs, memoryBytes: sumOf('memoryBytes') }
+    const isBusy = this.#measuresWaiting && usage.cpu >= IDLE_CPU
+    this.#waiting = isBusy ? (this.#waiting ?? new Waiting()) : undefined
+    if (!this.#waiting) return usage
+    const pids = processes.map(({ pid }) => pid)
+    return { ...usage, wantedCpu: usage.cpu * this.#waiting.stretch(pids, elapsedMs) }
   }
 
   /** Sends one signal, and does not wait for its effect. */

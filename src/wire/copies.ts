@@ -89,6 +89,8 @@ export interface CopyInfo {
   /** Of all its processes: cores in use, and resident memory. Absent: not measured yet, or not on Linux. */
   readonly cpu?: number
   readonly memoryBytes?: number
+  /** The cores that it would use if it never waited for one. Absent while it is idle. */
+  readonly wantedCpu?: number
   readonly ageMs: number
   /** Why a copy that has been starting for some seconds is not ready. Completes "it". */
   readonly delay?: string

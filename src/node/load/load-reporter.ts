@@ -28,6 +28,11 @@ const IDLE_CPU_MAX = 0.25
 /** Under a quota, the processes run in turns, so a single report says little. */
 const USED_MEAN_MS = 1_000
 
+export interface MachineUse extends MemoryUse {
+  readonly cpu: number
+  readonly cores: number
+}
+
 interface LoadReporterDeps {
   readonly pools: Pools
   readonly hosts: Hosts
@@ -70,6 +75,8 @@ export class LoadReporter {
   stretch = 1
   /** The cores that the processes of this node have used in the last seconds. */
   usedCores = 0
+  /** Of the machine or cgroup: the cores in use in the last seconds, without waiting or speed, and never the memory of a heap. Only on Linux. */
+  machine: MachineUse | undefined
 
   constructor(deps: LoadReporterDeps, init: LoadReporterInit) {
     const { world } = deps
@@ -144,7 +151,13 @@ export class LoadReporter {
     const usage = process.cpuUsage(this.#cpuUsage)
     this.#cpuUsage = process.cpuUsage()
     const cpuOfNode = (usage.user + usage.system) / 1_000 / elapsedMs + pool.cpu + host.cpu
-    this.usedCores += (cpuOfNode - this.usedCores) * (1 - Math.exp(-elapsedMs / USED_MEAN_MS))
+    const weight = 1 - Math.exp(-elapsedMs / USED_MEAN_MS)
+    this.usedCores += (cpuOfNode - this.usedCores) * weight
+    const { cpu, cores, memoryBytes, memoryBytesMax } = machine
+    if (cpu !== undefined && memoryBytes !== undefined) {
+      const before = this.machine?.cpu ?? cpu
+      this.machine = { cpu: before + (cpu - before) * weight, cores, memoryBytes, memoryBytesMax }
+    }
     this.stretch = this.#stretchOf(machine)
     return {
       cpu: (machine.cpu ?? cpuOfNode) * this.stretch * this.speed,

@@ -153,7 +153,7 @@ export class CopyProcess {
     for (const name of Object.keys(own)) env[name] = withPort(env[name]!)
     const argv = argvOf(typeof command === 'string' ? command : command.map(withPort))
     // Hosts have the same score. Without it, they would all be killed before a copy that leaks.
-    const start = { argv, cwd, env, isKilledFirst: true }
+    const start = { argv, cwd, env, isKilledFirst: true, measuresWaiting: true }
     return Program.start(start, (stream, chunks) => this.#output.read(stream, chunks))
   }
 
