@@ -37,6 +37,14 @@ export async function useSsh(destinations: readonly string[]): Promise<string> {
   return tunnel.admin
 }
 
+/** The first of the machines that leads to the cluster. The only one need not. */
+export async function livingMachine(destinations: readonly string[]): Promise<Ssh> {
+  if (destinations.length === 1) return Ssh.to(destinations[0]!)
+  const { ssh, session } = await connectToAny(destinations)
+  session.destroy()
+  return ssh
+}
+
 /** Connects anew at the next request if its connection is lost, also to another machine. */
 class Tunnel implements AdminTunnel {
   readonly #destinations: readonly string[]

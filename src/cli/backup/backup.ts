@@ -6,7 +6,8 @@ import { Readable } from 'node:stream'
 import { bytes } from '../../admin/text.ts'
 import { AriesError } from '../../base/errors.ts'
 import { sshDestinationsOf } from '../../config/admin.ts'
-import { SERVICE_USER, Ssh } from '../../wire/ssh/ssh.ts'
+import { SERVICE_USER } from '../../wire/ssh/ssh.ts'
+import { livingMachine } from '../admin/tunnel.ts'
 import { saveAs } from '../checkpoints/file.ts'
 import { type ConfigOptions, configFileOf } from '../terminal/options.ts'
 import { print, printJson, remark } from '../terminal/output.ts'
@@ -21,13 +22,13 @@ interface BackupOptions extends ConfigOptions {
 }
 
 export async function backup(options: BackupOptions): Promise<void> {
-  const [destination] = await sshDestinationsOf(configFileOf(options))
-  if (destination === undefined)
+  const destinations = await sshDestinationsOf(configFileOf(options))
+  if (destinations.length === 0)
     throw new AriesError(
       'ARIES_E_USAGE',
       'this command is for a project that `aries setup` has given a machine; docs/guides/storage.md has the backups of other clusters',
     )
-  const ssh = await Ssh.to(destination)
+  const ssh = await livingMachine(destinations)
   const passphrase = await readSecret('passphrase', { isNew: true })
   if (passphrase.length < PASSPHRASE_LENGTH_MIN)
     throw new AriesError(
