@@ -509,6 +509,7 @@ export class Front {
         onChange: (copies) => this.states.setCopies(copies),
         count: (ids) => this.#shards.copyWork(ids),
         unhealthy: () => this.states.unhealthyCopies(),
+        isStoreMoving: () => this.#isStoreMoving,
       })
     }
     await this.#copies?.setConfig(config)

@@ -34,6 +34,8 @@ export interface NodeCopiesDeps {
   readonly count: (ids: readonly string[]) => Promise<Record<string, CopyWork>>[]
   /** The ids of the copies that fail their checks. */
   readonly unhealthy: () => ReadonlySet<string>
+  /** No node can start a copy with a `count` meanwhile. */
+  readonly isStoreMoving?: () => boolean
 }
 
 export class NodeCopies {
@@ -173,7 +175,8 @@ export class NodeCopies {
       const has = (part: 'coming' | 'failed'): boolean =>
         [...this.#lists.values()].some((list) => list[part].includes(name))
       const url = commandUrl(name)
-      if (servers.has(url) || has('coming')) this.#servedMs.set(name, nowMs)
+      if (servers.has(url) || has('coming') || this.#deps.isStoreMoving?.())
+        this.#servedMs.set(name, nowMs)
       if (servers.get(url)?.some(({ copy }) => !copy.isClosing)) continue
       const isRecent = servers.has(url) || nowMs - servedMs < RETURN_MS
       if (has('coming') || (isRecent && !has('failed'))) awaited.push(url)
