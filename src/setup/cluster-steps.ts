@@ -112,18 +112,30 @@ done`,
   ]),
 })
 
-/** A process cannot gain capabilities, so a front that runs has to stop for a moment. */
+/** The kernel refuses a connection with a reset whose number is 0. A client that does not get it tries again. */
+const KEEP_WAITING = `add table inet aries_restart { flags owner; }
+add chain inet aries_restart out { type filter hook output priority filter; }
+add rule inet aries_restart out oif != lo tcp flags & rst == rst tcp sequence 0 drop`
+
+/** A process cannot gain capabilities, so a front that runs has to stop. New clients wait meanwhile, so a second signal ends its long responses. */
 export const capabilitiesStep = (): Step => ({
   name: 'capabilities',
   title: 'let the front hold virtual IPs',
-  script: `${PUT}; mkdir -p /etc/systemd/system/aries-front@.service.d
+  script: `${PUT}; ${AWAIT}; mkdir -p /etc/systemd/system/aries-front@.service.d
 put /etc/systemd/system/aries-front@.service.d/set-up.conf '[Service]
 AmbientCapabilities=CAP_NET_ADMIN CAP_NET_RAW
 CapabilityBoundingSet=CAP_NET_ADMIN CAP_NET_RAW
 RestrictAddressFamilies=AF_PACKET'
-systemctl daemon-reload; systemctl try-restart 'aries-front@*'
-put ${MARK}/capabilities ''`,
-  args: [],
+systemctl daemon-reload
+restart() {
+  systemctl try-restart 'aries-front@*' & job=$!; sleep 5
+  for unit in $(systemctl list-units --plain --no-legend --state deactivating 'aries-front@*' | cut -d ' ' -f 1); do systemctl kill --kill-who main "$unit" || true; done
+  wait $job; put ${MARK}/capabilities ''
+}
+[ -n "$(systemctl list-units --no-legend --state active 'aries-front@*')" ] || { put ${MARK}/capabilities ''; exit; }
+{ echo "$1"; await nftables nft list chain inet aries_restart out; restart >&2; } | HOME=/dev/null nft --interactive >/dev/null
+[ -e ${MARK}/capabilities ]`,
+  args: [KEEP_WAITING],
 })
 
 /** Only the holder has something to do. It asks from the outside, once it has given the address away. */
