@@ -9,7 +9,9 @@ import { join } from 'node:path'
 import { inheritedEnv } from '../../helpers/aries.ts'
 import { writeFiles } from '../../helpers/write-files.ts'
 
-const PACKAGES = ['express', 'pg', 'pg-boss']
+export const PACKAGES = ['express', 'pg', 'pg-boss']
+const SCRIPTS = { start: 'node server.js', migrate: 'node migrate.js' }
+export const MANIFEST = JSON.stringify({ name: 'shop', type: 'module', scripts: SCRIPTS })
 
 const FILES = {
   Procfile: `web: npm start
@@ -79,8 +81,7 @@ export function prepareProduct(): string {
   if (existsSync(folder)) return folder
   const draft = mkdtempSync(`${folder}-`)
   try {
-    const scripts = { start: 'node server.js', migrate: 'node migrate.js' }
-    writeFiles(draft, { 'package.json': JSON.stringify({ name: 'shop', type: 'module', scripts }) })
+    writeFiles(draft, { 'package.json': MANIFEST })
     execFileSync('npm', ['install', ...PACKAGES], { cwd: draft, env: inheritedEnv() })
     renameSync(draft, folder)
   } finally {
@@ -89,9 +90,15 @@ export function prepareProduct(): string {
   return folder
 }
 
-/** Writes the project, or another version of it. `/` answers with the version. */
+/** `/` answers with the version. */
+export const productFiles = (version: string): Record<string, string> => ({
+  ...FILES,
+  'version.js': `export const version = '${version}'\n`,
+})
+
+/** Writes the project, or another version of it. */
 export function writeProduct(project: string, version: string): void {
   if (!existsSync(join(project, 'node_modules')))
     execFileSync('cp', ['--archive', `${prepareProduct()}/.`, project])
-  writeFiles(project, { ...FILES, 'version.js': `export const version = '${version}'\n` })
+  writeFiles(project, productFiles(version))
 }

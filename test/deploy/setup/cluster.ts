@@ -5,54 +5,83 @@ import { text } from 'node:stream/consumers'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { inspect } from 'node:util'
 import type { Test } from 'tap'
-import { parseDocument } from 'yaml'
+import { parse, stringify } from 'yaml'
 import { until } from '../../helpers/until.ts'
+import type { Files } from '../../helpers/write-files.ts'
 import type { Lab, Server } from './lab.ts'
 
 const PAUSE_MS = 50
-const PATHS = ['/', '/', '/counter/a', '/counter/b', '/counter/c', '/counter/d']
+const CLIENTS = [
+  ['commands', 'GET', '/'],
+  ['commands', 'GET', '/'],
+  ['singleCopy', 'GET', '/single'],
+  ...[...'abcd'].map((key) => ['workers', 'POST', `/counter/${key}`] as const),
+] as const
 export const PSQL = 'runuser -u postgres -- env -C / psql -XAt'
 
-/** The Express project, with a background process and with workers that write. */
-export async function initProduct({ laptop }: Lab): Promise<void> {
-  await laptop.write({
-    Procfile: 'web: npm start\nclock: node clock.js\n',
-    'clock.js': 'setInterval(() => {}, 1000)\n',
-    'counter.js': `import { Worker } from 'aries'
+const SMALL_PRODUCT = {
+  Procfile: 'web: npm start\nclock: node clock.js\n',
+  'clock.js': 'setInterval(() => {}, 1000)\n',
+}
+
+const STATEFUL = {
+  'single.js': `import { createServer } from 'node:http'
+createServer(({ url }, response) => response[url.endsWith('?endless') ? 'write' : 'end']('single')).listen(process.env.PORT)\n`,
+  'counter.js': `import { Worker } from 'aries'
 export default class extends Worker {
   fetch() {
     this.state.set('n', (this.state.get('n') ?? 0) + 1)
     return Response.json(this.state.get('n'))
   }
 }\n`,
-  })
+  'timer.js': `import { Worker } from 'aries'
+export default class extends Worker {
+  fetch() {
+    this.setAlarm('tick', { everyMs: 2000 })
+    return Response.json(this.state.get('times') ?? [])
+  }
+  alarm() {
+    this.state.set('times', [...(this.state.get('times') ?? []), Date.now()].slice(-200))
+  }
+}\n`,
+}
+
+/** Adds workers that write and a single copy to a project with a Procfile. By default, that is Express with a background process. */
+export async function initProduct(
+  { laptop }: Lab,
+  files: Files = SMALL_PRODUCT,
+  settings: object = {},
+): Promise<void> {
+  await laptop.write({ ...files, ...STATEFUL })
   await laptop.run('aries init')
-  const config = parseDocument(laptop.read('config/aries.yaml'))
-  const counter = config.createNode({ path: '/counter/:key', worker: '../counter.js' })
-  ;(config.get('routes') as { items: unknown[] }).items.unshift(counter)
-  await laptop.write({ 'config/aries.yaml': String(config) })
+  const config = parse(laptop.read('config/aries.yaml'))
+  config.routes.unshift(
+    { path: '/counter/:key', worker: '../counter.js' },
+    { path: '/timer/:key', worker: '../timer.js' },
+    { path: '/single', backend: 'single' },
+  )
+  const backends = { single: { command: 'node single.js', count: 1 } }
+  await laptop.write({ 'config/aries.yaml': stringify({ ...config, backends, ...settings }) })
 }
 
 export interface Seen {
   readonly failures: string[]
   /** Counts that were acknowledged twice. */
   readonly lost: string[]
-  /** The longest time between two answers, of commands and of workers. */
-  readonly gapsMs: { commands: number; workers: number }
+  /** The longest time between two answers. */
+  readonly gapsMs: Record<(typeof CLIENTS)[number][0], number>
 }
 
-/** Each path has one client, with a new connection for each request. Writes are POSTs, which nobody repeats. */
+/** Each client has a new connection for each request. Writes are POSTs, which nobody repeats. */
 export async function withClients(
   host: string,
   action: () => Promise<unknown>,
   timeoutMs = 60_000,
 ): Promise<Seen> {
-  const seen: Seen = { failures: [], lost: [], gapsMs: { commands: 0, workers: 0 } }
+  const seen: Seen = { failures: [], lost: [], gapsMs: { commands: 0, singleCopy: 0, workers: 0 } }
   let isOver = false
-  const answeredMs = PATHS.map(() => 0)
-  const clients = PATHS.map(async (path, i) => {
-    const [kind, method] =
-      path === '/' ? (['commands', 'GET'] as const) : (['workers', 'POST'] as const)
+  const answeredMs = CLIENTS.map(() => 0)
+  const clients = CLIENTS.map(async ([kind, method, path], i) => {
     for (let last = 0; !isOver; await sleep(PAUSE_MS)) {
       try {
         const signal = AbortSignal.timeout(timeoutMs)
@@ -101,6 +130,17 @@ export async function failsNoRequest(
   )
 }
 
+/** Clients of `host` must be served again in time. The machine stays dead. */
+export async function survivesPowerCut(t: Test, host: string, server: Server): Promise<void> {
+  const cut = () => server.cutPower().then(() => sleep(1_000))
+  const { lost, gapsMs } = await withClients(host, cut, 1_000)
+  t.same(lost, [], `the power cut of ${server.address} loses no write`)
+  t.ok(
+    gapsMs.commands <= 6_000 && gapsMs.singleCopy <= 10_000,
+    `clients are served again after ${JSON.stringify(gapsMs)} ms`,
+  )
+}
+
 /** Resolves with the output of set-up. */
 export async function setUp(t: Test, { laptop }: Lab, words = ''): Promise<string> {
   const output = await laptop.run(`aries setup ${words} 2>&1`)
@@ -120,6 +160,9 @@ export async function isWhole(lab: Lab, monitor: Server): Promise<void> {
     // For some minutes, it tells of the limits that a power cut has reached.
     const warnings = status.split('WARNINGS\n')[1]?.replaceAll(/.* was reached .*/g, '')
     if (warnings?.trim() || !/ (\d+) members, \1 ready/.test(status)) throw new Error(status)
+    // The machines share the cores of the test.
+    if (!/one machine: (yes|no, because the others lack the CPU[^,;]*)$/m.test(status))
+      throw new Error(status)
     return true
   }
   await until('the status has no warning', isClean, 90_000)

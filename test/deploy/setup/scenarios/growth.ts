@@ -1,19 +1,29 @@
-/** One machine becomes three under load, on a private network without a common subnet. Then each loses its power. */
-import { setTimeout as sleep } from 'node:timers/promises'
+/**
+ * One machine with a whole product becomes three under load, on a private network without a common subnet. Then each loses
+ * its power. The product's own database is on none of them.
+ */
 import type { Test } from 'tap'
+import { startPostgres } from '../../../helpers/postgres.ts'
 import { until } from '../../../helpers/until.ts'
+import { MANIFEST, PACKAGES, productFiles } from '../../product/product.ts'
+import { Records } from '../../product/records.ts'
 import {
   failsNoRequest,
   initProduct,
   isWhole,
   PSQL,
   setUp,
-  withClients,
+  survivesPowerCut,
   withJournals,
 } from '../cluster.ts'
 import type { Lab } from '../lab.ts'
+import { SUBNET, SWITCH_ADDRESS } from '../machine.ts'
 
 const VIRTUAL_IP = '203.0.113.100'
+const SCHEDULES = {
+  nightly: { command: 'node nightly.js', everyMs: '10s' },
+  yearly: { command: 'true', everyMs: '365d' },
+}
 const OWN_DATABASE = `${PSQL} -c 'SELECT pg_postmaster_start_time()'; cat /etc/postgresql/*/main/*.conf | sha256sum`
 
 export default async (t: Test, lab: Lab): Promise<void> => {
@@ -31,15 +41,30 @@ export default async (t: Test, lab: Lab): Promise<void> => {
     return outcome.stderr
   }
   lab.point('shop.example', a)
+  const database = await startPostgres({ at: { host: SWITCH_ADDRESS, from: `${SUBNET}.0/24` } })
+  t.teardown(() => database.stop())
+  const postOnce = () =>
+    laptop.run(`curl -fsS -X POST -H 'Idempotency-Key: once' http://${a.address}/counter/once`)
+  const alarmTimes = async (): Promise<number[]> =>
+    JSON.parse(await lab.get(`http://${a.address}/timer/a`))
+  const yearly = async () => JSON.parse(await laptop.run('aries schedules yearly --json'))
 
   await withJournals(t, servers, async () => {
-    await initProduct(lab)
+    await laptop.write({ 'package.json': MANIFEST })
+    await laptop.run(`npm install ${PACKAGES.join(' ')}`)
+    await initProduct(lab, productFiles('hello'), { schedules: SCHEDULES })
+    await laptop.write({
+      '../variables.env': `DATABASE_URL=${database.url}\nMAIL_KEY=first\nCACHE=redis://localhost:6379\n`,
+    })
     await Promise.all([
       laptop.run(
-        `aries setup ${a.login} --domain shop.example; echo redis://localhost:6379 | aries env set CACHE; aries push`,
+        `aries setup ${a.login} --domain shop.example; aries env import ../variables.env; aries push; aries schedules yearly --run`,
       ),
       b.run("apt-get update; apt-get install --yes --no-install-recommends '^postgresql-[0-9]+$'"),
     ])
+    const records = new Records(database.url, `http://${a.address}`)
+    t.teardown(() => records.stop())
+    await Promise.all([postOnce(), alarmTimes()])
     const ownDatabase = await b.run(OWN_DATABASE)
     await isRefused(b.login, /two machines cannot/)
     await isRefused(others, /CACHE/)
@@ -52,11 +77,16 @@ export default async (t: Test, lab: Lab): Promise<void> => {
       `sed -i '/tcp dport { 22/a ${/nftables: (.*)/.exec(refusal)![1]}' /etc/nftables.conf; systemctl reload nftables`,
     )
     const rules = await c.run('nft --numeric list table inet filter')
+    const schedule = await yearly()
 
     await failsNoRequest(t, 'growing', a.address, async () =>
       t.match(await setUp(t, lab, grow), `shop.example. 60 A ${c.address}`),
     )
+    const grownMs = Date.now()
     await isWhole(lab, c)
+    await records.mustBeInOrder(t)
+    t.equal(await postOnce(), '1', 'a stored reply has moved')
+    t.same(await yearly(), schedule, 'and so have the times of a schedule')
     t.match(laptop.read('config/cluster.yaml'), 'id: n3, host: 10.0.3.1')
     t.match(await setUp(t, lab), 'nothing to do')
     t.equal(await b.run(OWN_DATABASE), ownDatabase, "the user's PostgreSQL is as it was")
@@ -78,19 +108,35 @@ export default async (t: Test, lab: Lab): Promise<void> => {
       { code: 0 },
       'a push works',
     )
+    const askedMs = Date.now()
+    t.ok(
+      (await alarmTimes()).some((ms) => ms > grownMs && ms < askedMs),
+      'an alarm has gone on without a request',
+    )
 
-    t.match(await setUp(t, lab, `--virtual-ip ${VIRTUAL_IP}`), `shop.example. 60 A ${VIRTUAL_IP}`)
+    const download = laptop.start(`curl -sN 'http://${a.address}/single?endless'`)
+    await until('a response without an end has begun', () => download.output() !== '')
+    await failsNoRequest(t, 'a virtual IP', a.address, async () =>
+      t.match(
+        await setUp(t, lab, `--virtual-ip ${VIRTUAL_IP}`),
+        `shop.example. 60 A ${VIRTUAL_IP}`,
+      ),
+    )
+    t.same(records.takeFailures(), [], 'no order has failed')
+    records.site = `http://${VIRTUAL_IP}`
+
     for (const server of servers) {
       await isWhole(lab, c)
-      const { lost, gapsMs } = await withClients(
-        VIRTUAL_IP,
-        () => server.cutPower().then(() => sleep(1_000)),
-        1_000,
-      )
-      t.same(lost, [], `the power cut of ${server.address} loses no write`)
-      t.ok(gapsMs.commands <= 6_000, `clients are served again after ${JSON.stringify(gapsMs)} ms`)
+      await survivesPowerCut(t, VIRTUAL_IP, server)
+      await records.mustBeInOrder(t)
+      t.match(await laptop.run('aries status'), /one machine: no, because/)
       await server.boot()
     }
     await isWhole(lab, c)
+    const reports = await records.rows<{ due: string }>('SELECT due FROM reports')
+    t.ok(
+      reports.some(({ due }) => Date.parse(due) > grownMs),
+      'the schedule has gone on',
+    )
   })
 }
