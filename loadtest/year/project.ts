@@ -1,4 +1,4 @@
-/** The project that is pushed: the configuration of the production guide, with a route for each program. */
+/** The project that is pushed: the configuration of the set-up by hand, with a route for each program. */
 import { createHash } from 'node:crypto'
 import { cpSync, existsSync, readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
@@ -25,9 +25,9 @@ const ANSWERS = {
 }
 export type Code = keyof typeof ANSWERS
 
-const GUIDE = blocksOf('docs/guides/production.md')
+const GUIDE = blocksOf('docs/reference/manual-setup.md')
 
-/** The first such file of the production guide, with the addresses of the benchmark. */
+/** The first such file of the set-up by hand, with the addresses of the benchmark. */
 export function ofGuide(file: string): string {
   return GUIDE.find((block) => block.file === file)!.code.replaceAll('10.0.0.', '10.77.0.')
 }
