@@ -20,7 +20,7 @@ function reasonToSkip(): string | false {
   return !mayMakeMachines() && 'no network namespace may be made here'
 }
 
-/** A project with Aries as a package, as docs/guides/production.md says. */
+/** A project with Aries as a package, as docs/reference/containers.md says. */
 function project(folder: string): string {
   const context = join(folder, 'project')
   execFileSync(process.execPath, [join(ROOT, 'src/cli/bin.js'), 'init', context])

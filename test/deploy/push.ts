@@ -44,7 +44,7 @@ if (built) rmSync(built, { recursive: true })
 if (exitCode !== undefined) process.exit(exitCode)
 
 const [DEB] = globSync(join(process.argv[2]!, '*.deb'))
-const GUIDE = ['docs/reference/manual-setup.md', 'docs/guides/production.md'].flatMap(blocksOf)
+const GUIDE = blocksOf('docs/reference/manual-setup.md')
 const [MAKE_KEY, SET_UP] = GUIDE.filter(({ language }) => language === 'sh').map(
   ({ code }) => code,
 ) as [string, string]

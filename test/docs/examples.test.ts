@@ -32,7 +32,11 @@ const OWN_FILES = {
   }),
 }
 
-const PAGES = ['README.md', 'docs/guides/*.md', 'docs/reference/{*setup,node-applications}.md']
+const PAGES = [
+  'README.md',
+  'docs/guides/*.md',
+  'docs/reference/{*setup,containers,systemd,node-applications}.md',
+]
 
 for (const page of globSync(PAGES, { cwd: GUIDES_ROOT })) {
   const path = join(GUIDES_ROOT, page)

@@ -1,5 +1,5 @@
 # The image of a project: its code, its packages and Aries. The configuration is mounted, because members
-# apply its changes while they run. See docs/guides/production.md.
+# apply its changes while they run. See docs/reference/containers.md.
 # Build with --pull: an image of Node that was fetched earlier may have vulnerabilities (SECURITY.md).
 FROM node:26-bookworm AS packages
 WORKDIR /app

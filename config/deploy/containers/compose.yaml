@@ -1,6 +1,6 @@
 # Two fronts behind one port, three nodes and PostgreSQL on one machine.
 # `.env` has ARIES_CLUSTER_KEY and PGPASSWORD.
-# See docs/guides/production.md.
+# See docs/reference/containers.md.
 x-member: &member
   build: .
   image: aries-project

@@ -6,7 +6,7 @@ import { promisify } from 'node:util'
 import { blocksOf, read } from '../../docs/pages.ts'
 import { until } from '../../helpers/until.ts'
 
-const PAGE = 'docs/guides/production.md'
+const PAGE = 'docs/reference/containers.md'
 export const PATIENCE_MS = 420_000
 
 /** The command of the guide that begins with these words. It may have several lines. */
