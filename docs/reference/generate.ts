@@ -8,7 +8,7 @@ import { figureFiles } from '../results/pages/pages.ts'
 import { cliPage } from './pages/cli-page.ts'
 import { configPage } from './pages/config-page.ts'
 import { errorsPage } from './pages/errors-page.ts'
-import { httpApiPage } from './pages/http-api-page.ts'
+import { httpApiPage, internalApiPage } from './pages/http-api-page.ts'
 import { limitsPage } from './pages/limits-page.ts'
 import { metricsPage } from './pages/metrics-page.ts'
 
@@ -18,6 +18,7 @@ export function referenceFiles(): GeneratedFile[] {
     { file: target('config.md'), text: configPage() },
     { file: target('errors.md'), text: errorsPage() },
     { file: target('http-api.md'), text: httpApiPage() },
+    { file: target('../internals/admin-api.md'), text: internalApiPage() },
     { file: target('limits.md'), text: limitsPage() },
     { file: target('metrics.md'), text: metricsPage() },
     ...figureFiles(),

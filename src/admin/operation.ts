@@ -94,8 +94,8 @@ interface Answer<Result> {
 
 export type Empty = Record<string, never>
 
-/** The body of a successful response. The reference shows `Result` as the row spells it. */
-export function answer<Result>(description: string): Answer<Result> {
+/** The body of a successful response. The reference shows `Result` as the row spells it, and what `description` adds. */
+export function answer<Result>(description = ''): Answer<Result> {
   return { description }
 }
 

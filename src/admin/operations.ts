@@ -110,10 +110,10 @@ export const OPERATIONS = {
   page: operation({
     http: 'GET /',
     place: 'member',
-    does: 'Shows the live state of the product and the cluster as a web page. Read-only.',
+    does: 'Shows the product and the cluster as a read-only web page.',
     query:
-      'Same as `/api/workers`, with a default `limit` of 100. `worker=<class>/<key>`: shows why the worker is on its node, and its state if the request may read that.',
-    answers: answer<string>('HTML, not JSON.'),
+      'as for `/api/workers`, but `limit` defaults to 100. `worker=<class>/<key>` shows the placement of a worker, and its state if permitted.',
+    answers: answer<string>('HTML.'),
     errors: ['ARIES_E_BAD_REQUEST'],
     params: ({ query }) => ({
       workers: workersQuery(withShortSearch(query), PAGE_WORKERS),
@@ -123,52 +123,48 @@ export const OPERATIONS = {
   health: operation({
     http: 'GET /healthz',
     place: 'member',
-    does: 'Liveness check of the process. It depends on no other process.',
-    answers: answer<HealthInfo>('Always 200 while the event loop runs.'),
+    does: 'Answers 200 while the event loop of this process runs.',
+    answers: answer<HealthInfo>(),
     errors: [],
   }),
   ready: operation({
     http: 'GET /readyz',
     place: 'member',
-    does: 'Readiness check: the configuration is loaded, the store is reachable, all processes run, and the member is not draining.',
+    does: 'Answers 200 if the configuration is loaded, the store is reachable, all processes run, and the member is not draining; otherwise 503.',
     query:
-      '`code`: a node must also have loaded the modules of all its workers and tasks. This stops a rollout of code that does not load. Fronts ignore the parameter.',
-    answers: answer<ReadyInfo>('200 if ready; otherwise 503 with the same body and the reasons.'),
+      'with `code`, a node must also have loaded all its modules, which stops a rollout of broken code. Fronts ignore it.',
+    answers: answer<ReadyInfo>(),
     errors: [],
     params: ({ query }) => ({ needsCode: query.has('code') }),
   }),
   metrics: operation({
     http: 'GET /metrics',
     place: 'member',
-    does: 'Returns the metrics of this process in the Prometheus text format.',
-    answers: answer<string>('Text, not JSON.'),
+    does: 'Shows the [metrics](metrics.md) of this process.',
+    answers: answer<string>('The text format of Prometheus.'),
     errors: [],
   }),
   cluster: operation({
     http: 'GET /api/cluster',
     place: 'member',
-    does: 'Returns the members with their loads and costs, the routes, and the current warnings, as this member sees them.',
-    answers: answer<ClusterInfo>(
-      'All members in the cluster file, and all others known from gossip.',
-    ),
+    does: 'Shows all members, declared or joined, the routes and the warnings, as this member sees them.',
+    answers: answer<ClusterInfo>(),
     errors: [],
   }),
   status: operation({
     http: 'GET /api/status',
     place: 'member',
-    does: 'Returns the processes, readiness and warnings of every reachable member.',
-    answers: answer<readonly NodeStatusInfo[]>('One entry for each member that responded.'),
+    does: 'Shows the processes, readiness and warnings of every reachable member.',
+    answers: answer<readonly NodeStatusInfo[]>(),
     errors: [],
   }),
   workers: operation({
     http: 'GET /api/workers',
     place: 'all-nodes',
-    does: 'Lists the open workers of every reachable node.',
+    does: 'Lists the open workers. `/api/cluster` has their total number.',
     query:
-      '`limit`: maximum number, 1,000 by default, up to 10,000. `order`: `load` (default; highest resource use first), `name`, or a figure, largest first: `cpu`, `state`, `requests`, `io`, `queue`, `sessions`, `age`. `contains`: only workers whose `class/key` contains the text, ignoring case. `after=<class>/<key>`: sorts by name and starts after this worker.',
-    answers: answer<readonly WorkerInfo[]>(
-      'The workers in the requested order. `/api/cluster` has their total number.',
-    ),
+      '`limit`: 1,000 by default, up to 10,000. `order`: `load` (default; highest resource use first), `name`, or a figure, largest first: `cpu`, `state`, `requests`, `io`, `queue`, `sessions`, `age`. `contains`: a part of `class/key`, ignoring case. `after=<class>/<key>`: sorts by name and starts after this worker.',
+    answers: answer<readonly WorkerInfo[]>(),
     errors: ['ARIES_E_BAD_REQUEST'],
     params: ({ query }) => workersQuery(query),
     narrow: (workers, { limit, order }) => firstOf(atNewestOwners(workers), limit, COMPARE[order]),
@@ -176,19 +172,17 @@ export const OPERATIONS = {
   worker: operation({
     http: 'GET /api/workers/{class}/{key}',
     place: 'member',
-    does: 'Returns one worker with its last move and the last placement decision.',
-    answers: answer<WorkerDetail>('`{key}` is percent-encoded.'),
+    does: 'Shows one worker with its last move and the last placement decision.',
+    answers: answer<WorkerDetail>(),
     errors: onWorker,
   }),
   state: operation({
     http: 'GET /api/workers/{class}/{key}/state',
     place: 'any-node',
-    does: 'Returns the committed state of a worker as text, from the store. Does not open the worker.',
+    does: 'Reads the committed state from the store, without opening the worker.',
     query:
-      '`entry`: returns only the entry with this name, cut at a million characters. Without it, each entry is cut at 2,000 characters. `after`: lists the entries after this name.',
-    answers: answer<StoredState>(
-      'The entries in the order of their names, up to 64,000 characters. Plain data is JSON; other types are named, as in `Map { "a" => 1 }`.',
-    ),
+      '`entry`: only this entry, cut at a million characters instead of 2,000. `after`: the entries after this name.',
+    answers: answer<StoredState>('The entries by name, up to 64,000 characters.'),
     errors: [
       'ARIES_E_BAD_REQUEST',
       'ARIES_E_WORKER_UNKNOWN',
@@ -213,33 +207,29 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
   stored: operation({
     http: 'GET /api/stored-workers',
     place: 'any-node',
-    does: 'Lists the workers in the store, whether they are open or not.',
+    does: 'Lists the workers in the store, open or not.',
     query:
-      '`class`: only workers of this class. `prefix`: only keys that begin with this text; needs `class`. `limit`: maximum number, 1,000 by default, up to 10,000. `after=<class>/<key>`: the `next` of the previous page.',
-    answers: answer<StoredWorkers>(
-      'Owner, size and last change of each worker, in the order of classes and keys. `next` is null on the last page. `changedMs` is null unless the store is PostgreSQL with `track_commit_timestamp = on`.',
-    ),
+      '`class`, and with it `prefix` of the key, filter the list. `limit`: 1,000 by default, up to 10,000. `after`: the `next` of the previous page.',
+    answers: answer<StoredWorkers>(),
     errors: ['ARIES_E_BAD_REQUEST', 'ARIES_E_STORE', 'ARIES_E_NODE_UNREACHABLE'],
     params: ({ query }) => storedQuery(query),
   }),
   schedules: operation({
     http: 'GET /api/schedules',
     place: 'any-node',
-    does: 'Lists the schedules of the configuration with their next times, and the last runs of those with a command.',
+    does: 'Lists the schedules by name, with their next times and the last runs of commands.',
     answers: answer<readonly (ScheduleInfo | CommandScheduleInfo)[]>(
-      'In the order of their names. After a change of the configuration, `nextMs` is briefly null, until the worker has set the alarm.',
+      'After a change, `nextMs` is null until the worker has set the alarm.',
     ),
     errors: ['ARIES_E_STORE', 'ARIES_E_NODE_UNREACHABLE'],
   }),
   logs: operation({
     http: 'GET /api/logs',
     place: 'member',
-    does: 'Returns what workers and tasks printed with `console`, and the output of commands. Each node keeps the last 50,000 texts, up to 4 million characters.',
+    does: 'Shows what workers, tasks and commands have printed. Each node keeps the last 50,000 texts, up to 4 million characters.',
     query:
-      '`worker=<class>/<key>`, `class`, `task` or `command`: filters the lines by their source. `limit`: maximum number for each node, 1,000 by default, up to 10,000. `after`: the `next` of an earlier response; returns the lines that follow it. Without it, returns the newest lines.',
-    answers: answer<LogLines>(
-      'The lines of all nodes, oldest first, with the request that was being handled.',
-    ),
+      '`worker=<class>/<key>`, `class`, `task` or `command`: the source. `limit` for each node: 1,000 by default, up to 10,000. `after`: the `next` of an earlier response; without it, the newest lines.',
+    answers: answer<LogLines>(),
     errors: ['ARIES_E_BAD_REQUEST'],
     params: ({ query }) => logQuery(query),
     isPrivate: true,
@@ -247,10 +237,8 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
   move: operation({
     http: 'POST /api/workers/{class}/{key}/move',
     place: 'owner',
-    does: 'Moves a worker to another node while it serves. Responds when the move is complete.',
-    answers: answer<MoveReport>(
-      'Source and target node (equal if the worker was already there), epochs, bytes, the duration of each phase, and the time during which the worker was unavailable.',
-    ),
+    does: 'Moves a worker while it serves, and responds when it has arrived.',
+    answers: answer<MoveReport>('`from` equals `to` if it was already there.'),
     body: '{"to":"n3"}',
     errors: [...onWorker, 'ARIES_E_NODE_UNKNOWN', 'ARIES_E_MOVE_REFUSED', 'ARIES_E_MOVE_ABORTED'],
     params: ({ body, knownNode }) => ({
@@ -262,8 +250,8 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
   freeze: operation({
     http: 'POST /api/workers/{class}/{key}/freeze',
     place: 'turn',
-    does: 'Freezes a worker: it accepts no requests until it is thawed. Its alarm and client messages wait.',
-    answers: answer<Empty>('An empty object, once the change is committed.'),
+    does: '[Freezes](worker.md#freezing) a worker.',
+    answers: answer<Empty>(),
     errors: onWorker,
     params: () => ({ freeze: true }),
     command: {
@@ -280,7 +268,7 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
     // Nodes know it as `freeze` with `false`.
     place: 'member',
     does: 'Makes a frozen worker available again.',
-    answers: answer<Empty>('An empty object, once the change is committed.'),
+    answers: answer<Empty>(),
     errors: onWorker,
     command: {
       summary: 'let a frozen worker serve requests again',
@@ -291,14 +279,14 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
   delete: operation({
     http: 'POST /api/workers/{class}/{key}/delete',
     place: 'turn',
-    does: 'Deletes a worker with its state and its alarm, and closes the connections of its clients. The next request begins a new worker.',
-    answers: answer<Empty>('An empty object, once the change is committed.'),
+    does: '[Deletes](worker.md#deletion) a worker.',
+    answers: answer<Empty>(),
     errors: onWorker,
   }),
   checkpoint: operation({
     http: 'GET /api/workers/{class}/{key}/checkpoint',
     place: 'member',
-    does: 'Returns the state of a worker after its last committed turn. The worker continues to run.',
+    does: 'Saves the committed state of a worker while it runs.',
     answers: answer<Uint8Array>('A binary file that ends with its digest.'),
     errors: ['ARIES_E_BAD_REQUEST', 'ARIES_E_WORKER_UNKNOWN', 'ARIES_E_NODE_UNREACHABLE'],
     isPrivate: true,
@@ -307,9 +295,7 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
     http: 'POST /api/workers/{class}/{key}/recover',
     place: 'member',
     does: 'Restores the state of a worker from a checkpoint, with a new epoch. `?replace=true` overwrites an existing state.',
-    answers: answer<RecoverReport>(
-      'The last turn and the class version from the checkpoint, and the new epoch.',
-    ),
+    answers: answer<RecoverReport>(),
     body: 'the file, as `application/x-aries-checkpoint`',
     errors: [
       'ARIES_E_BAD_REQUEST',
@@ -326,10 +312,8 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
   keys: operation({
     http: 'GET /api/keys',
     place: 'member',
-    does: 'Returns the ids of the cluster keys of this process, and the number of gossip packets received with each.',
-    answers: answer<KeysInfo>(
-      'The first id is the key used for encryption. All keys are accepted.',
-    ),
+    does: 'Lists the ids of the cluster keys of this process, with the gossip packets received for each.',
+    answers: answer<KeysInfo>('The first key encrypts, and all are accepted.'),
     errors: [],
   }),
   changeKeys: operation({
@@ -349,9 +333,8 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
     http: 'GET /api/jobs',
     place: 'member',
     does: 'Lists the queued and running jobs.',
-    query:
-      '`all=true`: also lists finished jobs, newest first. `limit`: maximum number, up to 10,000.',
-    answers: answer<readonly JobInfo[]>('Node, start time and result of each job.'),
+    query: '`all=true`: also lists finished jobs, newest first. `limit`: up to 10,000.',
+    answers: answer<readonly JobInfo[]>(),
     errors: ['ARIES_E_BAD_REQUEST', 'ARIES_E_UNAUTHORIZED', 'ARIES_E_STORE'],
     params: ({ query }) => ({
       all: query.get('all') === 'true',
@@ -368,7 +351,7 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
     http: 'POST /api/jobs',
     place: 'any-node',
     does: 'Starts a job on the node with the lowest cost, or queues it if no node has room.',
-    answers: answer<JobInfo>('The job, running or queued.'),
+    answers: answer<JobInfo>(),
     body: '{"module":"primes.ts","args":["1000"]}',
     errors: [
       'ARIES_E_BAD_REQUEST',
@@ -387,7 +370,7 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
     http: 'POST /api/jobs/start/command',
     place: 'any-node',
     does: 'Starts a command of the current release as a job, at once. `node` chooses its node. With `terminal`, it is a console for `aries run`.',
-    answers: answer<JobInfo>('The job.'),
+    answers: answer<JobInfo>(),
     body: '{"words":["npx","knex","seed:run"]}',
     errors: [...onRun, 'ARIES_E_RELEASE_REFUSED', 'ARIES_E_OVERLOADED'],
     params: ({ body }) => commandSpec(body),
@@ -397,7 +380,7 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
     http: 'POST /api/jobs/start/schedule',
     place: 'any-node',
     does: 'Starts the command of a schedule now, unless its last run goes on.',
-    answers: answer<JobInfo>('The job.'),
+    answers: answer<JobInfo>(),
     body: '{"name":"nightly"}',
     errors: [...onRun, 'ARIES_E_JOB_REFUSED'],
     params: ({ body }) => ({ name: String(body['name']) }),
@@ -406,8 +389,8 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
   job: operation({
     http: 'GET /api/jobs/{id}',
     place: 'any-node',
-    does: 'Returns one job.',
-    answers: answer<JobInfo>('Node, start time and result of the job.'),
+    does: 'Shows the node, start time and result of a job.',
+    answers: answer<JobInfo>(),
     errors: onJob,
     params: ({ id }) => ({ id: jobId(id) }),
   }),
@@ -442,9 +425,9 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
   jobOutput: operation({
     http: 'GET /api/jobs/{id}/output',
     place: 'member',
-    does: 'Returns the stored output of a job.',
+    does: 'Reads the stored output of a job.',
     query:
-      '`from`: offset to start at, in bytes of frames (0 by default). `follow=true`: streams until the job ends, and skips output that the client reads too slowly. `follow=whole`: the job waits for the client instead, so that nothing is skipped.',
+      '`from`: offset in bytes of frames, 0 by default. `follow=true`: streams until the job ends, and skips output that the client reads too slowly. `follow=whole`: the job waits for the client instead.',
     answers: answer<Uint8Array>(
       'Binary frames: one byte for the type (1 stdout, 2 stderr, 0 gap), four bytes for the length (big-endian), then the data. The data of a gap is an eight-byte number: how many bytes of frames are no longer stored.',
     ),
@@ -455,9 +438,7 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
     http: 'POST /api/jobs/{id}/input',
     place: 'member',
     does: 'Sends standard input to a running job that was started with `"input":true`. The end of the body closes the input.',
-    answers: answer<Empty>(
-      'An empty object, once the job has read everything or closed its input.',
-    ),
+    answers: answer<Empty>('Responds once the job has read everything or closed its input.'),
     body: 'bytes, as `application/octet-stream`',
     errors: onJob,
     params: ({ id }) => ({ id: jobId(id) }),
@@ -466,39 +447,33 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
   front: operation({
     http: 'GET /api/front',
     place: 'member',
-    does: 'Returns the status of this front, its listeners, certificates and upstreams, and its traffic of the last 15 minutes: requests, errors, clients that gave up and the 99th percentile of the response time, for all routes together, each route and each target.',
+    does: 'Shows this front with its listeners, certificates and upstreams, and 15 minutes of traffic, in total and by route and target: requests, errors, clients that gave up, and the 99th percentile of response times.',
     answers: answer<FrontInfo>(
-      'Series with one value for each 15 seconds, and then the present value. Routes without requests are left out; of the targets, the busiest 200 are returned.',
+      'Series with one value for each 15 seconds, and then the present value. Idle routes, and targets beyond the busiest 200, are left out.',
     ),
     errors: ['ARIES_E_BAD_REQUEST'],
   }),
   upstreams: operation({
     http: 'GET /api/upstreams',
     place: 'member',
-    does: 'Lists the upstreams of this front: which are unavailable and why, which are draining, and the requests in flight.',
-    answers: answer<readonly UpstreamInfo[]>(
-      'The upstreams in the order of the configuration. Only fronts answer this request.',
-    ),
+    does: 'Lists the upstreams of this front in the order of the configuration, with their health, drain and requests in flight.',
+    answers: answer<readonly UpstreamInfo[]>(),
     errors: ['ARIES_E_BAD_REQUEST'],
   }),
   requests: operation({
     http: 'GET /api/requests',
     place: 'member',
-    does: 'Lists the requests that this front recorded (`front.explain`): route, candidates with their costs, attempts and times.',
-    query: '`id`: only the request with this id, or the requests of the trace with this id.',
-    answers: answer<readonly RequestDetail[]>(
-      'The requests, newest first. The list can be up to a second old. Only fronts answer this request.',
-    ),
+    does: 'Lists the requests that this front has recorded (`front.explain`), newest first, and up to a second late.',
+    query: '`id` of a request or a trace.',
+    answers: answer<readonly RequestDetail[]>(),
     errors: ['ARIES_E_BAD_REQUEST'],
     params: ({ query }) => ({ id: query.get('id') ?? undefined }),
   }),
   drainUpstream: operation({
     http: 'POST /api/upstreams/drain',
     place: 'member',
-    does: 'Drains an upstream: it receives no new clients, and clients with its sticky cookie may stay for `boundMs`.',
-    answers: answer<UpstreamInfo>(
-      'The state of the upstream. Applies only to this front, until the upstream is undrained.',
-    ),
+    does: 'This front sends the upstream no new clients until it is undrained. Clients with its sticky cookie may stay for `boundMs`.',
+    answers: answer<UpstreamInfo>(),
     body: '{"url":"http://10.0.0.1:8080","boundMs":600000}',
     errors: ['ARIES_E_BAD_REQUEST', 'ARIES_E_UPSTREAM_UNKNOWN'],
     // Its function checks them, after it has refused the request at a node.
@@ -508,7 +483,7 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
     http: 'POST /api/upstreams/undrain',
     place: 'member',
     does: 'Returns a drained upstream to service.',
-    answers: answer<UpstreamInfo>('The state of the upstream.'),
+    answers: answer<UpstreamInfo>(),
     body: '{"url":"http://10.0.0.1:8080"}',
     errors: ['ARIES_E_BAD_REQUEST', 'ARIES_E_UPSTREAM_UNKNOWN'],
     params: ({ body: { url } }) => ({ url }),
@@ -516,12 +491,10 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
   drain: operation({
     http: 'POST /api/nodes/{id}/drain',
     place: 'named-node',
-    does: 'Drains a node: moves all its workers to other nodes and places no new ones there. Responds when the drain is complete, which includes the running responses. With `"forRestart":true`, the next `aries restart` ends the drain.',
+    does: 'Moves all workers off a node, and places no new ones there. Responds when its running responses have ended, too. With `"forRestart":true`, the next `aries restart` ends the drain.',
     params: ({ body }): { forRestart?: true } =>
       body['forRestart'] === true ? { forRestart: true } : {},
-    answers: answer<DrainReport>(
-      'The number of workers moved, and the workers that could not be moved, with the reason. `responses` still run there, and `cut` responses were cut.',
-    ),
+    answers: answer<DrainReport>(),
     errors: onNode,
     timeoutMs: 600_000,
     awaitsResponses: true,
@@ -529,15 +502,15 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
   responses: operation({
     http: 'GET /api/responses',
     place: 'all-nodes',
-    does: 'Counts the responses that deploys, moves and stops have cut, and those that old processes still finish. `aborted` has the turns and host processes that rollbacks, undos and forced pushes have ended.',
-    answers: answer<readonly ResponsesInfo[]>('The counts of each node.'),
+    does: 'Counts for each node the responses that deploys, moves and stops have cut, and those that old processes still finish. `aborted` has the turns and host processes that rollbacks, undos and forced pushes have ended.',
+    answers: answer<readonly ResponsesInfo[]>(),
     errors: [],
   }),
   deadline: operation({
     http: 'POST /api/nodes/{id}/deadline',
     place: 'named-node',
     does: 'Carries out `--finish-timeout`: the waits for running work on this node end in `leftMs`. That holds for the waits that run now, and for those that begin in the next 10 s. Repeat the request with the same `command` to extend those 10 s, and add `"isOver":true` to end them. With `"worker":"chat/anna"`, only that worker is affected.',
-    answers: answer<Empty>('An empty object.'),
+    answers: answer<Empty>(),
     body: '{"command":"any-unique-text","leftMs":30000}',
     errors: onNode,
     params: ({ body }) => deadlineOrder(body),
@@ -546,7 +519,7 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
     http: 'POST /api/fronts/{id}/deadline',
     place: 'member',
     does: 'Sets the same deadline for the waits of this front and of its replaced processes. Available only on the admin port of that front.',
-    answers: answer<Empty>('An empty object.'),
+    answers: answer<Empty>(),
     body: '{"command":"any-unique-text","leftMs":30000}',
     errors: ['ARIES_E_BAD_REQUEST'],
     params: ({ body }) => deadlineOrder(body),
@@ -554,7 +527,7 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
   forceDrain: operation({
     http: 'POST /api/nodes/{id}/force-drain',
     place: 'member',
-    does: 'Drains a node by force: other nodes take over its workers, as in a failover. Responds when they have the workers.',
+    does: 'Other nodes take over its workers, as in a failover. Responds when they have them.',
     answers: answer<ForcedDrainReport>(
       'Whether the node has confirmed the drain, and the workers that no other node takes, with the reason.',
     ),
@@ -583,7 +556,7 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
     http: 'POST /api/nodes/{id}/force-deploy',
     place: 'named-node',
     does: 'Makes the rollback or undo that runs on the node abort each turn that has run for 5 s, as `--force` does. Responds at once.',
-    answers: answer<Empty>('An empty object.'),
+    answers: answer<Empty>(),
     errors: onNode,
   }),
   starttrial: operation({
@@ -621,7 +594,7 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
     place: 'all-nodes',
     does: 'Lists the running and recent deploys, with and without a trial.',
     answers: answer<readonly TrialInfo[]>(
-      'The stage, the counts of turns and the result of each trial. A trial has ended when `isOver` is true; its `stage` is then `accepted` or `undone`.',
+      'The counts of turns, and the result. When `isOver` is true, `stage` is `accepted` or `undone`.',
     ),
     errors: [],
     narrow: newestOfEach,
@@ -649,31 +622,31 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
     place: 'named-node',
     timeoutMs: RESTART_CHECK_MS,
     does: 'Lets the installed version of Aries check the configuration of a node.',
-    answers: answer<Empty>('An empty object, if the node would start again.'),
+    answers: answer<Empty>('Succeeds if the node would start again.'),
     errors: [...onNode, 'ARIES_E_CONFIG'],
   }),
   checkFrontRestart: operation({
     http: 'POST /api/fronts/{id}/check',
     place: 'member',
     does: 'The same for this front, on its own admin port.',
-    answers: answer<Empty>('An empty object, if the front would start again.'),
+    answers: answer<Empty>('Succeeds if the front would start again.'),
     errors: ['ARIES_E_BAD_REQUEST', 'ARIES_E_CONFIG'],
   }),
   restart: operation({
     http: 'POST /api/nodes/{id}/restart',
     place: 'named-node',
     timeoutMs: RESTART_CHECK_MS,
-    does: 'Restarts a node: it moves its workers to other nodes, shuts down gracefully and starts again. Responds before it stops.',
+    does: 'The node moves its workers away, shuts down gracefully and starts again. Responds before it stops.',
     answers: answer<Empty>(
-      'An empty object. The node is back when its `incarnation` in `/api/cluster` has increased.',
+      'The node is back when its `incarnation` in `/api/cluster` has increased.',
     ),
     errors: [...onNode, 'ARIES_E_CONFIG'],
   }),
   restartCommand: operation({
     http: 'POST /api/nodes/{id}/restart-command',
     place: 'named-node',
-    does: 'Replaces the copies of a command on this node with new copies of the same code. Responds when these are ready.',
-    answers: answer<{ readonly copies: number }>('The number of new copies.'),
+    does: 'Replaces the copies of a command on this node, with the same code. Responds when the new ones are ready.',
+    answers: answer<{ readonly copies: number }>(),
     body: '{"command":"mailer"}',
     params: ({ body }) => ({ command: String(body['command']).slice(0, 100) }),
     errors: [...onNode, 'ARIES_E_NOT_REPLACED'],
@@ -683,7 +656,7 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
   restartFront: operation({
     http: 'POST /api/fronts/{id}/restart',
     place: 'member',
-    does: 'Replaces this front with a new process, which takes over its listening sockets. Responds when the new process serves. Available only on the admin port of that front.',
+    does: 'Replaces this front with a new process, which takes over its listening sockets. Responds when that serves. Ask this front itself.',
     answers: answer<FrontRestart>(
       'The id of the new process. It takes over the admin port shortly afterwards.',
     ),
@@ -693,7 +666,7 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
     http: 'POST /api/fronts/{id}/cut-responses',
     place: 'member',
     does: 'Adds to `aries_front_responses_cut_total`. A replaced process of this front, which has no admin port of its own, reports its cut responses here.',
-    answers: answer<Empty>('An empty object.'),
+    answers: answer<Empty>(),
     errors: ['ARIES_E_BAD_REQUEST'],
     body: '{"count":1}',
     params: ({ body: { count } }) =>
@@ -715,7 +688,7 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
   drainFront: operation({
     http: 'POST /api/fronts/{id}/drain',
     place: 'member',
-    does: 'Hands the virtual IPs of this front to other fronts, with their connections. The front takes no virtual IP until it is undrained or started again. With `optional`, an address stays if its move would cut slow responses. With `forRestart`, the next `aries restart` ends the drain. Available only on the admin port of that front.',
+    does: 'Hands the virtual IPs of this front to others, with their connections. It takes none until it is undrained or started again. With `optional`, an address stays if its move would cut slow responses. With `forRestart`, the next `aries restart` ends the drain. Ask this front itself.',
     answers: answer<FrontDrainReport>(
       'For each address, its new holder, and how many connections of each kind moved or ended. If an address has a `failure`, the front stays in use.',
     ),
@@ -729,7 +702,7 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
   forceDrainFront: operation({
     http: 'POST /api/fronts/{id}/force-drain',
     place: 'member',
-    does: 'Drains a front by force: the other fronts take over its virtual IPs, as in a failover, and its connections are reset. Send this request to one of the other fronts.',
+    does: 'Other fronts take over its virtual IPs, as in a failover, and its connections are reset. Ask one of the others.',
     answers: answer<ForcedFrontDrainReport>(
       'For each address its new holder or a `failure`, and whether the front has confirmed its drain.',
     ),
@@ -738,22 +711,22 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
   undrainFront: operation({
     http: 'POST /api/fronts/{id}/undrain',
     place: 'member',
-    does: 'Lets a drained or sick front take virtual IPs again. Available only on the admin port of that front.',
-    answers: answer<Empty>('An empty object.'),
+    does: 'Lets a drained or sick front take virtual IPs again. Ask this front itself.',
+    answers: answer<Empty>(),
     errors: ['ARIES_E_BAD_REQUEST', 'ARIES_E_MOVE_REFUSED'],
   }),
   undrain: operation({
     http: 'POST /api/nodes/{id}/undrain',
     place: 'named-node',
     does: 'Returns a drained, cordoned or sick node to service.',
-    answers: answer<Empty>('An empty object.'),
+    answers: answer<Empty>(),
     errors: onNode,
   }),
   cordon: operation({
     http: 'POST /api/nodes/{id}/cordon',
     place: 'named-node',
-    does: 'Cordons a node: no new workers are placed there, and existing workers stay.',
-    answers: answer<Empty>('An empty object.'),
+    does: 'Places no new workers on a node. Its workers stay.',
+    answers: answer<Empty>(),
     errors: onNode,
     command: {
       summary: 'place nothing new on a node; its workers stay',

@@ -53,23 +53,23 @@ const rows = {
   // Configuration and start-up (exit code 78).
   ARIES_E_CONFIG: {
     status: 500,
-    means: 'The configuration or the cluster file is not valid. No part of it was applied.',
+    means: 'The configuration or the cluster file is not valid. Nothing was applied.',
     todo: 'Correct what the message names, then run `aries check`.',
   },
   ARIES_E_PORT_IN_USE: {
     status: 500,
-    means: 'Another process already listens on an address from the configuration.',
+    means: 'Another process listens on a configured address.',
     todo: 'Stop the other process, or use another port. If that process is Aries, `aries status` shows it. A second standalone front needs its own `admin.port` and `gossip.port`.',
   },
   // The command line (exit code 2).
   ARIES_E_USAGE: {
     status: 400,
-    means: 'The command has an unknown or invalid option or argument. Nothing was done.',
+    means: 'An option or argument is unknown or invalid. Nothing was done.',
     todo: 'Run the command with `--help`.',
   },
   ARIES_E_FILE: {
     status: 500,
-    means: 'A file that the command needs cannot be read or written on this machine.',
+    means: 'The command cannot read or write a file on this machine.',
     todo: 'The message gives the reason. Fix its cause, or name another file or folder.',
   },
   ARIES_E_PROJECT_EXISTS: {
@@ -79,7 +79,7 @@ const rows = {
   },
   ARIES_E_SETUP_REFUSED: {
     status: 409,
-    means: '`aries setup` has found that it cannot set the machine up. It has changed nothing.',
+    means: '`aries setup` cannot set the machine up, and has changed nothing.',
     todo: 'Do what the message says, and run the command again.',
   },
   ARIES_E_SETUP_FAILED: {
@@ -90,13 +90,12 @@ const rows = {
   // Requests.
   ARIES_E_NO_ROUTE: {
     status: 404,
-    means: 'No route of the configuration matches the request.',
+    means: 'No route matches the request.',
     todo: 'Check the path, or add a route to the configuration. `aries check` lists the routes.',
   },
   ARIES_E_NO_FILE: {
     status: 404,
-    means:
-      'The folder of the route has no such file, or the file is hidden or outside of the folder.',
+    means: 'The folder of the route has no such file.',
     todo: 'Check the path, and whether the user of the front can read the file. Hidden files and links that leave the folder are not served.',
   },
   ARIES_E_NO_ENDPOINT: {
@@ -111,18 +110,17 @@ const rows = {
   },
   ARIES_E_BAD_REQUEST: {
     status: 400,
-    means: 'The request is not valid HTTP, or it is ambiguous and therefore was not forwarded.',
+    means: 'The request is invalid or ambiguous, and was not forwarded.',
     todo: 'Correct the request. The message gives the reason.',
   },
   ARIES_E_CODING_UNKNOWN: {
     status: 501,
-    means:
-      'The request body has a transfer coding other than `chunked`, which Aries does not support.',
+    means: 'The request body has a transfer coding other than `chunked`.',
     todo: 'Send the body without that transfer coding. For compressed content use `Content-Encoding`.',
   },
   ARIES_E_WEBSOCKET_VERSION: {
     status: 426,
-    means: 'The client requested an unsupported version of the WebSocket protocol.',
+    means: 'This version of WebSocket is not supported.',
     todo: 'Use a version from the `Sec-WebSocket-Version` header of the response.',
   },
   ARIES_E_METHOD_UNKNOWN: {
@@ -132,12 +130,12 @@ const rows = {
   },
   ARIES_E_HEAD_TOO_LARGE: {
     status: 431,
-    means: 'The request head exceeds a size limit or has too many header lines.',
+    means: 'The request head is too large or has too many lines.',
     todo: 'Send fewer or smaller headers. If the message names a setting, you can raise it.',
   },
   ARIES_E_URI_TOO_LONG: {
     status: 414,
-    means: 'The request URL exceeds the length limit.',
+    means: 'The URL is too long.',
     todo: 'Send a shorter URL, with long data in the body.',
   },
   ARIES_E_BODY_TOO_LARGE: {
@@ -152,7 +150,7 @@ const rows = {
   },
   ARIES_E_TIMEOUT: {
     status: 504,
-    means: 'A timeout expired before the response arrived.',
+    means: 'The response did not arrive in time.',
     todo: 'The message names the timeout; see docs/reference/config.md.',
   },
   ARIES_E_NO_TARGET: {
@@ -174,20 +172,19 @@ const rows = {
   },
   ARIES_E_PROCESS_DIED: {
     status: 502,
-    means:
-      'The process that ran the worker or task crashed, and so did the next process that received the request.',
+    means: 'The process of the worker or task crashed, and so did the next that got the request.',
     todo: 'The request itself may cause the crash. Check the log of the node that the message names.',
   },
   ARIES_E_UPSTREAM_TLS: {
     status: 502,
     means:
-      'The TLS handshake with an upstream failed: its certificate is not trusted, has expired or is for another name, or it does not support the requested protocol. Nothing was sent.',
+      'The certificate of an upstream is untrusted, expired or for another name, or the upstream lacks the requested protocol. Nothing was sent.',
     todo: 'The message gives the reason. Check `ca`, `serverName` and `cert` in the `tls` section of the upstream.',
   },
   ARIES_E_OUTCOME_UNKNOWN: {
     status: 502,
     means:
-      'The target failed after it received the request, and the request could not be retried safely. It may or may not have been applied.',
+      'The target failed after it received a request that is not safe to retry. It may have been applied.',
     todo: 'Check the state before you retry. With an `Idempotency-Key`, a retry is never applied twice, except for what a class with `interleaving` changed before a wait.',
   },
   ARIES_E_ORIGIN_REFUSED: {
@@ -198,7 +195,7 @@ const rows = {
   },
   ARIES_E_ADDRESS_REFUSED: {
     status: 403,
-    means: 'The route does not accept requests from the address of the client.',
+    means: 'The route refuses the address of the client.',
     todo: 'Add the address to `allow` of the route, or remove it from `deny`. Behind a proxy, add the proxy to `front.trustedProxies`.',
   },
   ARIES_E_CERTIFICATE_REQUIRED: {
@@ -208,24 +205,23 @@ const rows = {
   },
   ARIES_E_LOGIN_REQUIRED: {
     status: 401,
-    means:
-      'The route requires authentication (`auth`), and the request has no valid password or token.',
+    means: 'The request fails `auth` of the route.',
     todo: 'Send a user name and a password, or a valid token, in `Authorization`. The message gives the reason.',
   },
   ARIES_E_CLAIM_MISSING: {
     status: 403,
-    means: 'The token of the request is valid but lacks a claim that the route requires.',
+    means: 'The token is valid, but lacks a required claim.',
     todo: 'Give the user the claim at the identity provider, or change `claims` of the route.',
   },
   ARIES_E_AUTH_UNAVAILABLE: {
     status: 503,
     means:
-      'The identity provider or forward auth service of the route did not respond. Nothing was sent to a target.',
+      'The identity provider or forward auth service did not respond. Nothing was sent to a target.',
     todo: 'The log has the reason. Check the `url` or `jwks` in `auth` of the route.',
   },
   ARIES_E_RATE_LIMITED: {
     status: 429,
-    means: 'The request exceeds the rate limit of the route. Nothing was sent to a target.',
+    means: 'The request exceeds a rate limit. Nothing was sent to a target.',
     todo: 'Retry after `Retry-After`. The limit is set in `rateLimits` of the route.',
   },
   ARIES_E_OVERLOADED: {
@@ -265,19 +261,18 @@ const rows = {
   ARIES_E_QUARANTINED: {
     status: 500,
     means:
-      'The worker was running when its shared host process crashed. Its node runs it in a process of its own for ten minutes. This error appears only in the log.',
+      'Only in the log: the worker was running when its shared host process crashed, and gets its own for ten minutes.',
     todo: 'Find the cause of the crash in the log entries before it: a native module, the heap limit (`host.memoryMb`), or a turn that never ended. `isolation: process` gives each worker of a class its own process permanently.',
   },
   ARIES_E_KEY_REUSED: {
     status: 422,
-    means:
-      'The `Idempotency-Key` was already used for a request with another method, path or body, or with other credentials.',
+    means: 'The `Idempotency-Key` was used with another method, path, body or credentials.',
     todo: 'Use a new key for each new request, and the old key only to repeat the same request. If cookies or headers change between repetitions, set `idempotency.sender` in the route.',
   },
   ARIES_E_REPLY_TOO_LARGE: {
     status: 500,
     means:
-      'The response to a request with an `Idempotency-Key` is too large to be stored. Nothing was applied, unless the class has `interleaving`.',
+      'The response is too large to store for its `Idempotency-Key`. Nothing was applied, unless the class has `interleaving`.',
     todo: 'Return less data, for example an identifier, and serve the rest in another request.',
   },
   // Calls from workers and tasks to workers.
@@ -307,7 +302,7 @@ const rows = {
   ARIES_E_DATABASE_FILE: {
     status: 503,
     means:
-      'The node has no room for the database of the worker in its folder for temporary files, or cannot use the folder. Nothing was changed.',
+      'The temporary folder of the node is unusable, or too full for the database of the worker. Nothing was changed.',
     todo: 'Free space on the disk that the message names, or set `TMPDIR` of the node to another folder.',
   },
   ARIES_E_WORKER_UNKNOWN: {
@@ -322,7 +317,7 @@ const rows = {
   },
   ARIES_E_NOT_OWNER: {
     status: 421,
-    means: 'The node does not own the worker, or no longer owns it. Nothing was applied.',
+    means: 'The node does not own the worker. Nothing was applied.',
     todo: 'Look up the owner again. Fronts do this automatically.',
   },
   ARIES_E_HOST_SILENT: {
@@ -351,7 +346,7 @@ const rows = {
   ARIES_E_STORE_OTHER: {
     status: 503,
     means:
-      'The node is configured with a different store than the other nodes or with the store of another cluster, or the store file was moved away. The node does not become ready, or ends.',
+      'The node has another store than its peers, or that of another cluster, or the store file was moved away. The node does not become ready, or ends.',
     todo: 'Set the same `store` for every node of a cluster, and a different one for each cluster, or restore the file. To start with an empty store, stop all nodes first. After renaming the cluster or copying its store, run `aries adopt-store`.',
   },
   ARIES_E_NODE_TWIN: {
@@ -361,7 +356,7 @@ const rows = {
   },
   ARIES_E_STORE_NEWER: {
     status: 503,
-    means: 'The store was created or changed by a newer version of Aries. Nothing was changed.',
+    means: 'A newer version of Aries has written the store. Nothing was changed.',
     todo: 'Use the newer version, or configure another store.',
   },
   ARIES_E_CLASS_OLDER: {
@@ -395,12 +390,12 @@ const rows = {
   // Jobs.
   ARIES_E_JOB_REFUSED: {
     status: 422,
-    means: 'The job was rejected: its module does not exist or is not in an allowed folder.',
+    means: 'The module of the job does not exist, or is in no allowed folder.',
     todo: 'The message gives the reason; see `jobs.folders` in docs/reference/config.md.',
   },
   ARIES_E_JOB_TOO_LARGE: {
     status: 422,
-    means: 'The job was rejected: it requests more resources than any node has for jobs.',
+    means: 'The job requests more than any node has for jobs.',
     todo: 'Request less with `--cpu` and `--memory`. `jobs.cpu` sets the number of cores for jobs.',
   },
   ARIES_E_JOB_UNKNOWN: {
@@ -421,28 +416,27 @@ const rows = {
   },
   ARIES_E_REQUEST_UNKNOWN: {
     status: 404,
-    means:
-      'No running front has a recorded request with this id, or the recording was already deleted.',
+    means: 'No running front has a recording with this id.',
     todo: 'List the recorded requests with `aries explain --requests`. `front.explain` sets how many are kept.',
   },
   ARIES_E_UPSTREAM_UNKNOWN: {
     status: 404,
-    means: 'No route or TCP listener of the front has an upstream with this URL.',
+    means: 'The front has no upstream with this URL.',
     todo: 'List the upstreams with `aries upstreams`, and write the URL as in the configuration.',
   },
   ARIES_E_CONNECT_REFUSED: {
     status: 403,
-    means: 'A client requested a `CONNECT` tunnel to a destination that is not allowed.',
+    means: 'The destination of a `CONNECT` is not allowed.',
     todo: 'Add the destination to `front.connectTo` if clients need it.',
   },
   ARIES_E_JOIN_REFUSED: {
     status: 403,
-    means: 'A member that is not in the cluster file tried to join, and a node refused it.',
+    means: 'A node has refused a member that tried to join.',
     todo: 'The message gives the reason; see docs/reference/joining.md.',
   },
   ARIES_E_NO_NODE: {
     status: 503,
-    means: 'Every node is drained, cordoned or out of memory, so no node can open another worker.',
+    means: 'Every node is drained, cordoned or out of memory, so no worker can open.',
     todo: 'Return a node to service with `aries undrain ID`, or start another node. `aries status` shows which memory is full.',
   },
   ARIES_E_NODE_UNREACHABLE: {
@@ -468,7 +462,7 @@ const rows = {
   },
   ARIES_E_PUSH_RUNS: {
     status: 409,
-    means: 'Another push or rollback is running, and a cluster allows only one at a time.',
+    means: 'Another push or rollback is running.',
     todo: 'Wait for its end, which `aries releases` shows, or take over with `--force`.',
   },
   ARIES_E_MOVE_REFUSED: {
@@ -478,19 +472,17 @@ const rows = {
   },
   ARIES_E_MOVE_ABORTED: {
     status: 503,
-    means:
-      'The move was started and then aborted. The worker stays on its source node without loss.',
+    means: 'The move was aborted. The worker stays where it was, without loss.',
     todo: 'The message gives the reason. Try again.',
   },
   ARIES_E_UNAUTHORIZED: {
     status: 401,
-    means:
-      'The caller is not authorized: it did not send the cluster key or the password, or the request came from a web page.',
+    means: 'The request lacks the cluster key or the password, or came from a web page.',
     todo: 'The message gives the reason. Every front and node needs the same `key`; see docs/reference/admin.md for the admin API.',
   },
   ARIES_E_KEYS: {
     status: 409,
-    means: 'The cluster keys of a member cannot be changed in this way at the moment.',
+    means: 'The keys of a member cannot be changed in this way now.',
     todo: 'Check `aries keys status`, then run `aries keys rotate` again. It continues from any state.',
   },
   ARIES_E_CERTIFICATE: {

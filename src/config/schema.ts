@@ -42,33 +42,33 @@ export const configSchema = z
       .string()
       .default('./cluster.yaml')
       .describe(
-        'Path of the cluster file. A single front without tasks or workers needs no cluster file, and is then called `f1`.',
+        'Path of the cluster file. A single front without tasks or workers needs none, and is then called `f1`.',
       ),
     ssh: sshSchema,
     key: z
       .union([z.string(), z.array(z.string()).min(1).max(KEYS_MAX)])
       .default('')
       .describe(
-        'Cluster key: at least 16 characters, the same on every member. It authenticates members, and encrypts what they tell each other. With a list, the first key is used and all are accepted. Empty: no key, which is allowed only while every member is on loopback.',
+        'Cluster key: at least 16 characters, the same on every member. It authenticates members, and encrypts what they tell each other. Of a list, the first is used and all are accepted. Only members that are all on loopback may have none.',
       ),
     keyFile: z
       .string()
       .optional()
       .describe(
-        'File with one cluster key per line, instead of `key`; relative to this file, mode 600 (440 if root owns it). The first key is used and all are accepted. The file is reloaded when it changes, and `aries keys rotate` writes it.',
+        'File with one cluster key per line, instead of `key`; relative to this file, mode 600 (440 if root owns it). The lines act as a list in `key`. It is reloaded when it changes, and `aries keys rotate` writes it.',
       ),
     certificate: certificateSchema.optional(),
     encryption: z
       .enum(['preferred', 'required'])
       .optional()
       .describe(
-        'Encryption of connections between members on different machines, by the cluster key. `required`: members refuse plain connections from other machines, and encrypt the private keys of ACME in the store. `preferred`: they only encrypt the connections that they open. Default: `required`.',
+        'Encryption between machines, by the cluster key. `required`: members refuse plain connections from other machines, and encrypt the private keys of ACME in the store. `preferred`: they only encrypt the connections that they open. Default: `required`.',
       ),
     store: z
       .string()
       .default('sqlite:../data/aries.db')
       .describe(
-        'The database that keeps the state of workers, and records which node owns each. `sqlite:<file>`, relative to this file, for one machine; `postgres://user:password@host/db` for several (TLS and limits: docs/reference/postgresql.md).',
+        'The database with the state and the owner of each worker: `sqlite:<file>`, relative to this file, for one machine; `postgres://user:password@host/db` for several (TLS and limits: docs/reference/postgresql.md).',
       ),
     listeners: z
       .array(listenerSchema)
@@ -78,7 +78,7 @@ export const configSchema = z
       .array(routeSchema)
       .default([])
       .describe(
-        'Routes for HTTP requests. The first route that matches is used. Required if a listener accepts HTTP.',
+        'An HTTP request takes the first route that matches. Required if a listener accepts HTTP.',
       ),
     backends: backendsSchema,
     commands: commandsSchema,
@@ -92,7 +92,7 @@ export const configSchema = z
       .enum(['cloudflare', 'system'])
       .optional()
       .describe(
-        'The time zone and locale of all tasks and workers, which share their processes. `cloudflare`: UTC and English. `system`: the settings of the machine, also for a Cloudflare project. Default: `cloudflare` with a project, else `system`.',
+        'The time zone and locale of all tasks and workers. `cloudflare`: UTC and English. `system`: the settings of the machine, also for a Cloudflare project. Default: `cloudflare` with a project, else `system`.',
       ),
     gossip: z
       .strictObject({
@@ -112,12 +112,12 @@ export const configSchema = z
       .enum(['leave', 'warn'])
       .default('leave')
       .describe(
-        'What a node or front does when it serves far slower, or fails far more often, than its peers. `leave`: it hands over its workers or virtual IPs, and returns after a pause. `warn`: it stays in service, and is only named by `aries status` and the metrics (docs/reference/sick-members.md).',
+        'What a member does that is far slower, or fails far more often, than its peers. `leave`: it hands over its workers or virtual IPs, and returns after a pause. `warn`: it stays, and `aries status` and the metrics name it (docs/reference/sick-members.md).',
       ),
     finishTimeoutMs: ms
       .default(FINISH_TIMEOUT_MS)
       .describe(
-        'Maximum time in milliseconds that running downloads, uploads and streamed responses get to finish in a deploy, a move, a drain, or a stop or restart of a member (docs/reference/running-work.md).',
+        'Time in milliseconds for downloads, uploads and streamed responses to finish in a deploy, move, drain, stop or restart (docs/reference/running-work.md).',
       ),
     front: frontSchema,
     balance: balanceSchema,

@@ -21,16 +21,12 @@ export function editSchema(
     'has a `{` that does not start a variable; write `{{` for a literal brace',
   )
   const name = fieldName.refine((text) => !isOwn(text), `can only be set by the front; ${remedy}`)
-  const lines = (what: string) =>
-    z
-      .record(name, fieldTemplate)
-      .optional()
-      .describe(
-        `${what} Values can contain \`{client}\`, \`{scheme}\`, \`{host}\`, \`{method}\`, \`{path}\`, \`{query}\`, \`{header:<name>}\` and \`{cookie:<name>}\` of the request; write \`{{\` for a literal brace.`,
-      )
+  const lines = z.record(name, fieldTemplate).optional()
   return z.strictObject({
-    set: lines('Headers to set. They replace headers of the same name.'),
-    add: lines('Headers to add. Existing headers of the same name are kept.'),
+    set: lines.describe(
+      'Headers to set. They replace headers of the same name. Values can contain `{client}`, `{scheme}`, `{host}`, `{method}`, `{path}`, `{query}`, `{header:<name>}` and `{cookie:<name>}` of the request; write `{{` for a literal brace.',
+    ),
+    add: lines.describe('Headers to add beside those of the same name, with values as in `set`.'),
     remove: z
       .array(z.union([name, regex]))
       .max(100)

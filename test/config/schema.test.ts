@@ -4,6 +4,8 @@ import { z } from 'zod'
 import { schemaFiles } from '../../config/generate.ts'
 import { outdated } from '../../docs/generated.ts'
 import { referenceFiles } from '../../docs/reference/generate.ts'
+import { commandsOf, nameOf, notesOf } from '../../docs/reference/pages/cli-page.ts'
+import { buildProgram } from '../../src/cli/program.ts'
 import { mapSchema } from '../../src/config/schema/map.ts'
 import { configSchema } from '../../src/config/schema.ts'
 import { onlySettings } from '../../src/config/text/top-keys.ts'
@@ -42,11 +44,10 @@ t.test('the reference pages are up to date', async (t) => {
 })
 
 t.test('the help of every command has an example', async (t) => {
-  const page = referenceFiles().find(({ file }) => file.endsWith('cli.md'))!.text
-  const sections = page.split('\n## ').slice(1)
-  t.ok(sections.length > 30)
-  for (const section of sections.filter((each) => !each.includes('\nCommands:'))) {
-    t.match(section, `\nExample:\n  $ ${section.split('\n')[0]}`)
+  const commands = commandsOf(buildProgram())
+  t.ok(commands.length > 30)
+  for (const command of commands.filter((each) => each.commands.length === 0)) {
+    t.match(notesOf(command), `Example:\n  $ ${nameOf(command)}`)
   }
 })
 

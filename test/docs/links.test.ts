@@ -3,6 +3,7 @@ import { existsSync, globSync, statSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import t from 'tap'
 import { anchorOf } from '../../docs/reference/pages/markdown.ts'
+import { namesOf } from '../promises/names.ts'
 import { FENCED, ROOT, read } from './pages.ts'
 
 const filesOf = (...patterns: string[]): string[] =>
@@ -63,10 +64,11 @@ t.test('the internals name sources and tests that exist', async (t) => {
 })
 
 t.test('the guides name error codes and metrics that exist', async (t) => {
-  const known = read('docs/reference/errors.md') + read('docs/reference/metrics.md')
+  const { errors, metrics } = namesOf({ folder: ROOT })
+  const known = [...errors!, ...metrics!].map(([name]) => name)
   const names = (file: string) => read(file).match(/\b(ARIES_E|aries)_\w+/g)
   t.same(
-    dead(filesOf('docs/guides/*.md'), names, (name) => known.includes(`\`${name}\``)),
+    dead(filesOf('docs/guides/*.md'), names, (name) => known.includes(name)),
     [],
   )
 })

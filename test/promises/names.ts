@@ -45,7 +45,8 @@ const withParts = (name: string, parts: readonly string[]): Name[] => [
   ...parts.map((part) => [name, part]),
 ]
 
-function commandsIn(page: string): Name[] {
+/** The pages of 0.9.0 have the help texts, and tables. */
+function commandsInHelp(page: string): Name[] {
   return page
     .split(/^(?=Usage: )/m)
     .slice(1)
@@ -55,11 +56,50 @@ function commandsIn(page: string): Name[] {
     })
 }
 
-function metricsIn(page: string): Name[] {
+function metricsInTables(page: string): Name[] {
   const rows = page.matchAll(/^\| `(\w+)` \| (\w+) \|(.*?)\|/gm)
   return Array.from(rows).flatMap(([, name, kind, labels]) =>
     withParts(name!, [`is a ${kind}`, ...all(labels!, /(\w+)/g)]),
   )
+}
+
+function commandsIn(page: string): Name[] {
+  if (/^Usage: /m.test(page)) return commandsInHelp(page)
+  const flagsIn = (text = ''): string[] => all(text, /(?<![\w-])(--?[a-z][\w-]*)/gi)
+  const optionsIn = (text: string): string[][] => all(text, /^- `(-.*?)`:/gm).map(flagsIn)
+  const [program, shared, ...commands] = page.split(/^## /m)
+  const everywhere = flagsIn(/^Every command takes (.*)/m.exec(program!)?.[1])
+  const usual = Array.from(shared!.matchAll(/^- `(-\S+?)[ `].*All commands have it, except (.*)/gm))
+  const names = commands.map((section) => section.split('\n')[0]!)
+  return [`aries\n${program}`, ...commands].flatMap((section) => {
+    const name = section.split('\n')[0]!
+    const isGroup = names.some((other) => other.startsWith(`${name} `))
+    const named = [
+      ...flagsIn(/^- \[Shared\].*?: (.*)/m.exec(section)?.[1]),
+      ...usual
+        .filter(
+          ([, , others]) => !isGroup && !others!.includes(`\`${name.slice('aries '.length)}\``),
+        )
+        .map(([, flag]) => flag),
+    ]
+    const common = optionsIn(shared!).filter((flags) => named.includes(flags.at(-1)!))
+    return withParts(name, [everywhere, ...optionsIn(section), ...common].flat())
+  })
+}
+
+function metricsIn(page: string): Name[] {
+  if (/^\| metric /m.test(page)) return metricsInTables(page)
+  const items = page.matchAll(/^- \*\*`(\w+)`\*\*(?: \((\w+)?(.*?)\))?:/gm)
+  return Array.from(items).flatMap(([, name = '', marked, labels = '']) => {
+    const kind = marked ?? (name.endsWith('_total') ? 'counter' : 'gauge')
+    const parts = [`is a ${kind}`, ...all(labels, /(\w+)/g)]
+    if (kind !== 'histogram') return withParts(name, parts)
+    return [
+      ...withParts(`${name}_bucket`, [...parts, 'le']),
+      ...withParts(`${name}_sum`, parts),
+      ...withParts(`${name}_count`, parts),
+    ]
+  })
 }
 
 function fieldsIn(page: string): Name[] {
@@ -74,20 +114,23 @@ function fieldsIn(page: string): Name[] {
   return shapes.flatMap(([, name]) => withParts(name!, of(name!)))
 }
 
-function namesOf({ folder }: Build): Record<string, Name[]> {
+export function namesOf({ folder }: Pick<Build, 'folder'>): Record<string, Name[]> {
   const page = (name: string): string => read(folder, `docs/reference/${name}.md`)
-  const matches = (name: string, pattern: RegExp): Name[] =>
-    Array.from(page(name).matchAll(pattern)).flatMap(([, own, ...parts]) => withParts(own!, parts))
+  const api = globSync('docs/{reference/http-api,internals/admin-api}.md', { cwd: folder })
+    .map((file) => read(folder, file))
+    .join('')
+  const matches = (text: string, pattern: RegExp): Name[] =>
+    Array.from(text.matchAll(pattern)).flatMap(([, own, ...parts]) => withParts(own!, parts))
   return {
     settings: globSync('config/*.schema.json', { cwd: folder }).flatMap((file) => [
       ...settingsOf(JSON.parse(read(folder, file)) as Schema, [basename(file, '.schema.json')]),
     ]),
     commands: commandsIn(page('cli')),
-    variables: matches('cli', /\b(ARIES_(?!E_)\w+)/g),
-    errors: matches('errors', /^\| `(ARIES_E_\w+)` \| (\d+)/gm),
+    variables: matches(page('cli'), /\b(ARIES_(?!E_)\w+)/g),
+    errors: matches(page('errors'), /^[-|] \**`(ARIES_E_\w+)`\W+(\d+)/gm),
     metrics: metricsIn(page('metrics')),
-    routes: matches('http-api', /^## ([A-Z]+ \/.*)/gm),
-    fields: fieldsIn(page('http-api')),
+    routes: matches(api, /^## ([A-Z]+ \/.*)/gm),
+    fields: fieldsIn(api),
   }
 }
 

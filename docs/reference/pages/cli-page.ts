@@ -1,72 +1,110 @@
-import type { Command } from 'commander'
+import type { Command, Option } from 'commander'
 import { buildProgram } from '../../../src/cli/program.ts'
-import { code, page } from './markdown.ts'
+import { code, page, quoted, withLinks } from './markdown.ts'
 
-const WIDTH = 90
-/** Options that the page explains once. */
-const SHARED = [
-  '--admin <host:port>',
-  '--json',
-  '--config <file>',
-  '--map <file>',
-  '-e, --env <name>',
-  '--finish-timeout <duration>',
-  '--list-kept',
-  '--bind <address>',
-  '--advertise <address>',
-]
+/** So many commands have these options that the page lists those without them. */
+const USUAL = ['--json', '--admin']
 
-/** Generates `docs/reference/cli.md` from the help texts of commander. */
+/** Generates `docs/reference/cli.md` from the help texts of commander. `test/promises/names.ts` reads its lists. */
 export function cliPage(): string {
   const program = buildProgram()
-  const commands = program
-    .createHelp()
-    .visibleCommands(program)
-    .filter((command) => command.name() !== 'help')
-  const options = commands.flatMap((command) => command.options)
-  const help = program.createHelp()
-  const shared = SHARED.map((flags) => {
-    const option = options.find((each) => each.flags === flags)!
-    return `- \`${flags}\`: ${help.optionDescription(option)}`
-  })
+  const commands = commandsOf(program)
+  const shared = sharedOptions(commands)
+  const everywhere = flagsOf(program).filter((flag) =>
+    commands.every((command) => flagsOf(command).includes(flag)),
+  )
+  const index = commands
+    .filter(({ parent }) => parent === program)
+    .map((each) => `[${each.name()}](#aries-${each.name()})`)
+  const exceptionsOf = (option: Option): string => {
+    if (!USUAL.includes(option.long!)) return ''
+    const others = commands.filter(
+      ({ options, commands: below }) =>
+        below.length === 0 && !options.some((each) => identityOf(each) === identityOf(option)),
+    )
+    return `. All commands have it, except ${quoted(others.map((each) => nameOf(each).replace('aries ', '')))}.`
+  }
   return page('Command line', [
-    'Run `npx aries <command>`, or `npm run aries -- <command>` in the repository. Commands that read or change a running cluster use the admin API of any of its members (see [http-api.md](http-api.md)).',
-    code(helpOf(program)),
-    `The commands are ${commands.map((each) => `[${each.name()}](#aries-${each.name()})`).join(', ')}.`,
-    'Several commands share these options:',
-    shared.join('\n'),
-    'The argument `class/key` names a worker, as `aries ps` prints it.',
-    ...commands.flatMap((command) => section(command, `aries ${command.name()}`)),
+    `The commands are ${index.join(', ')}. The argument \`class/key\` names a worker, as \`aries ps\` prints it.`,
+    `Every command takes ${quoted(everywhere)}.`,
+    ...section(program, []).slice(1),
+    '## Shared options',
+    shared
+      .map((option) => itemOf(option.flags, meaningOf(option) + exceptionsOf(option)))
+      .join('\n'),
+    ...commands.flatMap((command) => section(command, shared)),
   ])
 }
 
-function section(command: Command, name: string): string[] {
-  const own = command.commands.filter((each) => each.name() !== 'help')
-  const below = own.flatMap((each) => section(each, `${name} ${each.name()}`))
-  return [`## ${name}`, code(helpOf(command)), ...below]
+/** All commands below this one, each followed by its own. */
+export function commandsOf(command: Command): Command[] {
+  const visible = help.visibleCommands(command).filter((each) => each.name() !== 'help')
+  return visible.flatMap((each) => [each, ...commandsOf(each)])
 }
 
-function helpOf(command: Command): string {
+export function nameOf(command: Command): string {
+  return command.parent ? `${nameOf(command.parent)} ${command.name()}` : command.name()
+}
+
+/** What `--help` prints after the options. */
+export function notesOf(command: Command): string {
   let text = ''
-  const help = command.createHelp()
-  command.configureHelp({
-    ...command.configureHelp(),
-    // Each command of the program has a section with its description.
-    visibleCommands: (each) => (each.parent ? help.visibleCommands(each) : []),
-    visibleArguments: (each) =>
-      help.visibleArguments(each).filter((one) => one.name() !== 'class/key'),
-    optionDescription: (option) =>
-      SHARED.includes(option.flags) || option.long === '--help'
-        ? ''
-        : help.optionDescription(option),
-  })
+  command.configureHelp({ formatHelp: () => '' })
   command.configureOutput({
     writeOut: (part) => {
       text += part
     },
-    getOutHelpWidth: () => WIDTH,
-    getOutHasColors: () => false,
   })
   command.outputHelp()
-  return text.replaceAll(/ +$/gm, '').trimEnd()
+  return text.trim()
+}
+
+const help = buildProgram().createHelp()
+const meaningOf = (option: Option): string => help.optionDescription(option)
+const identityOf = (option: Option): string => `${option.flags} ${meaningOf(option)}`
+const itemOf = (name: string, meaning: string): string => `- \`${name}\`: ${withLinks(meaning)}`
+const flagsOf = (command: Command): string[] =>
+  help.visibleOptions(command).flatMap(({ short, long }) => (short ? [short, long!] : [long!]))
+
+/** The options that several commands describe alike. Of those with one name, only the most frequent is shared. */
+function sharedOptions(commands: readonly Command[]): Option[] {
+  const all = commands.flatMap((command) => command.options)
+  const alike = [...Map.groupBy(all, identityOf).values()].filter(({ length }) => length > 1)
+  const options = alike.toSorted((a, b) => b.length - a.length).map(([option]) => option!)
+  return options.filter((option) => option === options.find(({ long }) => long === option.long))
+}
+
+function section(command: Command, shared: readonly Option[]): string[] {
+  const name = nameOf(command)
+  const isShared = (option: Option): boolean => shared.map(identityOf).includes(identityOf(option))
+  const common = command.options
+    .filter(isShared)
+    .map(({ long }) => long!)
+    .filter((long) => !USUAL.includes(long))
+  const syntax = command.registeredArguments.length > 0 && command.usage().replace('[options] ', '')
+  const summary = command.description().replace(/^./, (first) => first.toUpperCase())
+  const [notes = '', examples = ''] = notesOf(command).split(/^Example:\n/m)
+  // Examples without redirection or quoting only repeat the syntax and the options.
+  const example = examples.match(/(?<=\$ ).*/g)?.find((line) => / (--|[<>|]) | ["']/.test(line))
+  const items = [
+    ...command.registeredArguments
+      .filter((each) => each.name() !== 'class/key')
+      .map((each) => itemOf(each.name(), help.argumentDescription(each))),
+    ...command.options
+      .filter((each) => !isShared(each))
+      .map((each) => itemOf(each.flags, meaningOf(each))),
+    ...(common.length > 0 ? [`- [Shared](#shared-options): ${quoted(common)}`] : []),
+  ]
+  return [
+    `## ${name}`,
+    command.parent && `${syntax ? `\`${name} ${syntax}\`: ${command.description()}` : summary}.`,
+    example && code(example, 'sh'),
+    ...notes.trim().split('\n\n').map(paragraphOf),
+    items.join('\n'),
+  ].filter((part) => typeof part === 'string' && part !== '') as string[]
+}
+
+/** Indented lines of a help text are a table or code. */
+function paragraphOf(text: string): string {
+  return withLinks(text).replace(/(\n {2}.*)+/, (lines) => `\n\n${code(lines.slice(1))}`)
 }

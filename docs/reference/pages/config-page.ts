@@ -9,7 +9,7 @@ import {
 import { mapSchema } from '../../../src/config/schema/map.ts'
 import { configSchema } from '../../../src/config/schema.ts'
 import { EXAMPLES } from './config-examples.ts'
-import { anchorOf, code, page, withLinks, withUnit } from './markdown.ts'
+import { anchorOf, code, page, quoted, withLinks, withUnit } from './markdown.ts'
 
 /** The parts of a JSON schema that appear on the page. */
 interface Schema {
@@ -44,9 +44,12 @@ interface Nested {
 const FIRST = ['health', 'outliers', 'backends', 'routes', 'listeners']
 /** Sections that describe their first alternative themselves. The other alternatives refer to its keys. */
 const WITH_USUAL_KIND = ['schedules.<name>', 'backends.<name>']
+/** A fixed default that only the description knows. */
+const STATED_DEFAULT = / (?:Default|Absent): `?(true|false|\d+)`?\.$/
 const DAY_MS = 86_400_000
 
 const SYNTAX = `- Unknown keys are errors, and a member that finds a mistake keeps its last valid configuration. \`aries check\` validates both files.
+- A key that names no type takes a value like its default, or else text. A range without a type is one of integers.
 - A *duration* is written \`500ms\`, \`30s\`, \`1h30m\` or \`1d\`, and is at most a day unless its key says otherwise. A *size* is written \`10MB\` (10⁶ bytes each) or \`10MiB\` (2²⁰). A bare number has the unit that ends the name of its key, such as milliseconds for \`timeoutMs\`.
 - \`\${VAR}\` and \`\${VAR:-default}\` are replaced with environment variables. Write \`$\${\` for a literal \`\${\`.
 - Paths are relative to the file that contains them.
@@ -56,15 +59,13 @@ const SYNTAX = `- Unknown keys are errors, and a member that finds a mistake kee
 export function configPage(): string {
   const printed: Printed = new Map()
   return page('Configuration', [
-    'Aries reads two YAML files: [the configuration](#configariesyaml) says what to serve, and [the cluster file](#configclusteryaml) lists the members. A single front needs only the first. Each section below begins with an example, which is a part of such a file.',
+    'Aries reads two YAML files: [the configuration](#configariesyaml) says what to serve, and [the cluster file](#configclusteryaml) lists the members. A single front needs only the first.',
     SYNTAX,
     ...restartParts(),
     ...section('config/aries.yaml', jsonOf(configSchema), printed).parts,
     ...section('config/cluster.yaml', jsonOf(mapSchema), printed).parts,
   ])
 }
-
-const quoted = (keys: readonly string[]): string => keys.map((key) => `\`${key}\``).join(', ')
 
 function restartParts(): string[] {
   const ofFront = [...AT_START.front, ...FRONT_AT_START.map((key) => `front.${key}`)]
@@ -105,12 +106,15 @@ function section(
   const own = byPlace.get(name) ?? []
   byPlace.delete(name)
   const shared = Array.from(byPlace, ([place, keys]) => {
-    const count = [...printed.values()].filter((each) => each === place).length
-    const isAll = keys.length === count && count > 1
     if (keys[0]![0] === 'regex') return linkTo(place, 'regular expressions')
-    return isAll
-      ? `all keys of ${linkTo(place)}`
-      : `${quoted(keys.map(([key]) => key))}, as in ${linkTo(place)}`
+    const there = [...printed]
+      .filter(([, each]) => each === place)
+      .map(([key]) => key.split(' ')[0]!)
+    const lacking = there.filter((key) => !(key in schema.properties!))
+    if (keys.length <= lacking.length + 2) {
+      return `${quoted(keys.map(([key]) => key))} of ${linkTo(place)}`
+    }
+    return `the keys of ${linkTo(place)}${lacking.length > 0 ? ` except ${quoted(lacking)}` : ''}`
   }).join('; ')
   if (own.length === 0 && intro === undefined) {
     return { parts: [], pointer: shared && `Accepts ${shared}.` }
@@ -139,7 +143,7 @@ function section(
     code(example, 'yaml'),
     intro,
     items.join('\n'),
-    shared && `This section also accepts ${shared}.`,
+    shared && `It also accepts ${shared}.`,
   ]
   return { parts: [...parts.filter((part): part is string => !!part), ...sections], pointer: '' }
 }
@@ -192,12 +196,18 @@ function itemOf([key, schema]: Entry, { parts, pointer }: Nested, isRequired = f
   const type = typeOf(key, schema)
   const name = `**\`${key}\`**`
   const isLinked = parts.length > 0 && pointer === ''
+  const [, stated] = STATED_DEFAULT.exec(schema.description ?? '') ?? []
+  const [fallback = stated && `default \`${stated}\``] = isRequired ? [] : defaultOf(key, schema)
+  const isPlain =
+    ['section', 'string'].includes(type) ||
+    (fallback && /^(boolean|duration|size|integer)$/.test(type))
   const facts = [
-    ...(type === 'section' ? [] : [type]),
-    ...(isRequired ? ['required'] : defaultOf(key, schema)),
-  ]
+    !isPlain && type.replace(/^integer(,| (?=from)) ?/, ''),
+    isRequired ? 'required' : fallback,
+  ].filter(Boolean)
   // Editors need these words. On the page, the type says the unit, and the introduction says where paths begin.
   const meaning = (schema.description ?? '')
+    .replace(STATED_DEFAULT, '')
     .replace(/,? in (milliseconds|bytes)(?=[ ,.:;])/, '')
     .replace(/, relative to this file,(?= for )|[,;] relative to this file/, '')
   return [
@@ -217,7 +227,10 @@ function defaultOf(key: string, { default: value, properties }: Schema): string[
 }
 
 function typeOf(key: string, schema: Schema): string {
-  const choices = schema.enum ?? [schema.const ?? []].flat()
+  const isChoice = schema.anyOf?.every((each) => each.const !== undefined)
+  const choices = isChoice
+    ? schema.anyOf!.map((each) => each.const)
+    : (schema.enum ?? [schema.const ?? []].flat())
   if (choices.length > 0) return quoted(choices.map(String))
   if (schema.anyOf) return [...new Set(schema.anyOf.map((each) => typeOf(key, each)))].join(' or ')
   if (schema.type === 'array') return 'list'

@@ -1,6 +1,7 @@
 import { readFileSync } from 'node:fs'
-import { OPERATION_ROWS } from '../../../src/admin/operations.ts'
-import { code, page } from './markdown.ts'
+import type { Operation } from '../../../src/admin/operation.ts'
+import { OPERATION_ROWS, type OperationName } from '../../../src/admin/operations.ts'
+import { code, page, quoted } from './markdown.ts'
 
 /** The source files that name or declare the response types, relative to this file. */
 const SOURCES = [
@@ -16,12 +17,63 @@ const SOURCES = [
 ]
 /** The introduction of the page names these once. */
 const COMMON_ERRORS = ['ARIES_E_BAD_REQUEST', 'ARIES_E_NODE_UNREACHABLE', 'ARIES_E_STORE']
+/** It also names the errors that follow from a part of the path. */
+const ERRORS_BY_PATH = {
+  '{class}/{key}': ['ARIES_E_CLASS_UNKNOWN', 'ARIES_E_WORKER_UNKNOWN'],
+  '/nodes/{id}': ['ARIES_E_NODE_UNKNOWN'],
+  '/jobs': ['ARIES_E_UNAUTHORIZED'],
+  '/jobs/{id}': ['ARIES_E_JOB_UNKNOWN'],
+}
+/** The steps of commands, and the reports of processes. Users have no reason to call them. */
+const INTERNAL: readonly OperationName[] = [
+  'changeKeys',
+  'deadline',
+  'frontDeadline',
+  'deploy',
+  'forcedeploy',
+  'starttrial',
+  'releaseStep',
+  'checkRestart',
+  'checkFrontRestart',
+  'countCutResponses',
+  'reportReplaced',
+]
+/** What members tell each other for placement and moves. The answers of the API only pass it on. */
+const INTERNAL_SHAPES = ['LoadVector', 'Decision', 'CandidateCost', 'MovePhase']
+/** The fields by which members and the `aries` command steer each other, and from which that makes its warnings. */
+const INTERNAL_FIELDS: Readonly<Record<string, readonly string[]>> = {
+  ClusterInfo: ['trialMs', 'isDev'],
+  ClusterMember: ['nextAdmin'],
+  RouteInfo: ['row'],
+  NodeStatusInfo: [
+    'isWarmingUp',
+    'copyRequests',
+    'oldSnapshot',
+    'storeStandbyMissingSinceMs',
+    'traffic',
+    'isDrainedForRestart',
+    'stopping',
+    'replaced',
+  ],
+  WorkerInfo: [
+    'host',
+    'loopShare',
+    'vacant',
+    'released',
+    'staysFor',
+    'yields',
+    'hasLongWork',
+    'traffic',
+  ],
+  MoveReport: ['isForBalance'],
+  DrainReport: ['responses', 'hasTimedOut', 'isBlocked'],
+  StayedWorker: ['isOnlyHere'],
+}
 const SHAPES = [
   'HealthInfo',
   'ReadyInfo',
   'ClusterInfo',
   'ClusterMember',
-  'LoadVector',
   'RouteInfo',
   'NodeStatusInfo',
   'WorkerId',
@@ -34,11 +86,8 @@ const SHAPES = [
   'LogLines',
   'LogLine',
   'PrintedLine',
-  'Decision',
-  'CandidateCost',
   'RecoverReport',
   'MoveReport',
-  'MovePhase',
   'DrainReport',
   'StayedWorker',
   'RequestDetail',
@@ -46,13 +95,14 @@ const SHAPES = [
   'TargetCost',
 ]
 
-/**
- * Generates `docs/reference/http-api.md`: the endpoints of `src/admin/operations.ts` and their
- * response types.
- */
+const source = SOURCES.map((file) => readFileSync(new URL(file, import.meta.url), 'utf8')).join(
+  '\n',
+)
+
+/** Generates `docs/reference/http-api.md`: the endpoints of `src/admin/operations.ts` and their response types. */
 export function httpApiPage(): string {
-  const source = SOURCES.map((file) => readFileSync(new URL(file, import.meta.url), 'utf8')).join(
-    '\n',
+  const byPath = Object.entries(ERRORS_BY_PATH).map(
+    ([part, errors]) => `with \`${part}\`, ${quoted(errors).replace(', ', ' or ')}`,
   )
   return page('Admin API', [
     code(
@@ -60,38 +110,85 @@ export function httpApiPage(): string {
 curl -H 'content-type: application/json' -d '{"to":"n3"}' http://127.0.0.1:7300/api/workers/counter/a/move`,
       'sh',
     ),
-    'Every front and node serves the admin API on its `admin` port, and can answer for the whole cluster. If some nodes do not respond, the result lacks their part, and the header `aries-partial` lists them. Requests and responses are JSON, and [the shapes](#shapes) are at the end of this page. A POST needs the header `content-type: application/json`, which keeps other web pages from sending it. Invalid input gets `ARIES_E_BAD_REQUEST`, and a request that needs a node or the store can get `ARIES_E_NODE_UNREACHABLE` or `ARIES_E_STORE`. Each endpoint lists its other [error codes](errors.md). With a cluster key, state, output and changes need its token: see [access control](admin.md).',
-    ...OPERATION_ROWS.flatMap(([, info]) => [
-      `## ${info.http}`,
-      info.does,
-      [
-        `- returns \`${typeOf(info.http, source)}\`: ${info.answers.description}`.replace(
-          /: An empty object\.$/,
-          '',
-        ),
-        ...(info.query ? [`- query: ${info.query}`] : []),
-        ...(info.body ? [`- body: ${info.body.replace(/^\{.*\}/, '`$&`')}`] : []),
-        ...errorLines(info.errors),
-      ].join('\n'),
-    ]),
-    '## Shapes',
-    code(SHAPES.map((shape) => declarationOf(shape, source)).join('\n\n'), 'ts'),
+    'Every front and node serves this API on its `admin` port, and answers for the whole cluster. The header `aries-partial` lists the nodes whose part is missing. With a cluster key, state, output and changes need [its token](admin.md).',
+    'Requests and [responses](#shapes) are JSON, and `{key}` is percent-encoded. A POST needs `content-type: application/json`, which keeps other web pages from sending it. Endpoints that name no result return `{}`.',
+    `Any request can get the [errors](errors.md) ${quoted(COMMON_ERRORS)}; a path ${byPath.join('; ')}.`,
+    'The internals have the [endpoints, shapes and fields that Aries uses itself](../internals/admin-api.md).',
+    ...endpoints(false),
+    ...shapes(SHAPES.map(publicPartOf)),
   ])
 }
 
-function errorLines(errors: readonly string[]): string[] {
-  const own = [...new Set(errors)].filter((each) => !COMMON_ERRORS.includes(each))
-  return own.length > 0 ? [`- errors: ${own.map((each) => `\`${each}\``).join(', ')}`] : []
+/** Generates `docs/internals/admin-api.md`. */
+export function internalApiPage(): string {
+  return page('Internal parts of the admin API', [
+    'The `aries` command and the processes of a front call these endpoints. The rules of the [admin API](../reference/http-api.md) apply. The shapes are those of placement and moves, which its answers pass on, and further fields of its own shapes.',
+    ...endpoints(true),
+    ...shapes([
+      ...INTERNAL_SHAPES.map(declarationOf),
+      ...Object.keys(INTERNAL_FIELDS).map(internalPartOf),
+    ]),
+  ])
+}
+
+function endpoints(areInternal: boolean): string[] {
+  const rows = OPERATION_ROWS.filter(([name]) => INTERNAL.includes(name) === areInternal)
+  return rows.flatMap(([, row]) => {
+    const type = typeOf(row.http)
+    const { description } = row.answers
+    const result = description
+      ? `Returns \`${type}\`: ${description.replace(/^[A-Z](?![A-Z])/, (first) => first.toLowerCase())}`
+      : `Returns \`${type}\`.`
+    const errors = ownErrors(row)
+    const items = [
+      ...(row.query ? [`- Query: ${row.query}`] : []),
+      ...(row.body ? [`- Body: ${row.body.replace(/^\{.*\}/, '`$&`')}`] : []),
+      ...(errors.length > 0 ? [`- Errors: ${quoted(errors)}`] : []),
+    ]
+    const text = `${row.does} ${type === '{}' ? description : result}`.trim()
+    return [`## ${row.http}`, text, items.join('\n')].filter(Boolean)
+  })
+}
+
+function ownErrors({ http, errors }: Operation): string[] {
+  const byPath = Object.entries(ERRORS_BY_PATH).filter(([part]) => http.includes(part))
+  const named = [...COMMON_ERRORS, ...byPath.flatMap(([, codes]) => codes)]
+  return [...new Set(errors)].filter((each) => !named.includes(each))
+}
+
+function shapes(declarations: readonly string[]): string[] {
+  return ['## Shapes', code(declarations.join('\n\n'), 'ts')]
+}
+
+/** The internal fields of a shape, each with its comment. */
+function internalFieldsOf(shape: string): string[] {
+  return (INTERNAL_FIELDS[shape] ?? []).map((field) => {
+    const pattern = `^( {2}//.*\n)? {2}${field}\\??:(.*\\{\n(.*\n)*? {2}\\}|.*)\n`
+    const [text] = new RegExp(pattern, 'm').exec(declarationOf(shape)) ?? []
+    if (!text) throw new Error(`${shape} has no field ${field}`)
+    return text
+  })
+}
+
+function publicPartOf(shape: string): string {
+  return internalFieldsOf(shape).reduce(
+    (text, field) => text.replace(field, ''),
+    declarationOf(shape),
+  )
+}
+
+function internalPartOf(shape: string): string {
+  return `interface ${shape} {\n${internalFieldsOf(shape).join('')}}`
 }
 
 /** The type of an answer as the row of the endpoint spells it. */
-function typeOf(endpoint: string, source: string): string {
+function typeOf(endpoint: string): string {
   const [, type] = /answer<(.+?)>\(/s.exec(source.slice(source.indexOf(`http: '${endpoint}'`)))!
   return type === 'Empty' ? '{}' : type!.replaceAll('readonly ', '')
 }
 
 /** Returns the declaration of an interface from the source, with each comment on one line. */
-function declarationOf(shape: string, source: string): string {
+function declarationOf(shape: string): string {
   const match = new RegExp(
     `(?:/\\*\\*(?:(?!\\*/)[^])*\\*/\\n)?(?:export )?interface ${shape} [^]*?\\n\\}`,
   ).exec(source)
@@ -99,6 +196,7 @@ function declarationOf(shape: string, source: string): string {
   return match[0]
     .replaceAll('export interface', 'interface')
     .replaceAll('readonly ', '')
+    .replaceAll(/(?<=\?: .*) \| undefined/g, '')
     .replaceAll(
       /\/\*\*\s(.*?)\s\*\//gs,
       (_, text: string) =>

@@ -36,6 +36,10 @@ export function anchorOf(heading: string): string {
     .replaceAll(' ', '-')
 }
 
+export function quoted(names: readonly string[]): string {
+  return names.map((name) => `\`${name}\``).join(', ')
+}
+
 export function code(text: string, language = ''): string {
   return `\`\`\`${language}\n${text}\n\`\`\``
 }

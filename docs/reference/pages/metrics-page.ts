@@ -9,18 +9,19 @@ import {
 import type { MetricRow } from '../../../src/admin/metrics.ts'
 import { FRONT_METRICS } from '../../../src/front/metric-tables.ts'
 import { NODE_METRICS } from '../../../src/node/metrics.ts'
-import { markdownTable, page } from './markdown.ts'
+import { page, quoted } from './markdown.ts'
 
 /** Generates `docs/reference/metrics.md`: the metrics of `GET /metrics`. */
 export function metricsPage(): string {
   return page('Metrics', [
-    'Every front and node serves `GET /metrics` on its admin port, in the Prometheus text format. All samples have the labels `role` and `id`. In addition to the metrics below there are the standard metrics of a Node.js process (`process_*`, `nodejs_*`), whose counters start at the first scrape. The `_sum` and `_count` of a histogram are the sum and the number of its times.',
+    'Every front and node serves `GET /metrics` on its admin port, in the Prometheus text format. It also has the standard metrics of Node.js (`process_*`, `nodejs_*`), whose counters start at the first scrape.',
+    'Names that end with `_total` are counters, and the others are gauges, unless they are marked. A *histogram* has the series `_bucket`, `_sum` and `_count`. Its buckets count the times of at most `le` seconds. All samples have the labels `role` and `id`, and those in parentheses.',
     '## Fronts',
-    table(FRONT_METRICS.map(([row]) => row)),
+    list(FRONT_METRICS.map(([row]) => row)),
     '## Nodes',
-    table(NODE_METRICS.map(([row]) => row)),
+    list(NODE_METRICS.map(([row]) => row)),
     '## Both',
-    table(
+    list(
       [
         ...MEMBER_METRICS,
         ...RELEASE_METRICS,
@@ -33,19 +34,16 @@ export function metricsPage(): string {
   ])
 }
 
-function table(rows: readonly MetricRow[]): string {
-  return markdownTable(
-    ['metric', 'kind', 'labels', 'what'],
-    rows.map((row) => [
-      `\`${row.name}\``,
-      row.kind,
-      (row.labels ?? []).map((label) => `\`${label}\``).join(' '),
-      meaningOf(row),
-    ]),
-  )
-}
-
-/** The buckets of a histogram come first, and say what it measures. */
-function meaningOf({ name, kind, help }: MetricRow): string {
-  return kind !== 'histogram' || name.endsWith('_bucket') ? help : ''
+/** `test/promises/names.ts` reads these items. */
+function list(rows: readonly MetricRow[]): string {
+  return rows
+    .filter(({ name, kind }) => kind !== 'histogram' || name.endsWith('_bucket'))
+    .map(({ name, kind, labels = [], help }) => {
+      const isUsual = kind === (name.endsWith('_total') ? 'counter' : 'gauge')
+      const facts = [isUsual ? '' : kind, quoted(labels.filter((label) => label !== 'le'))]
+      const aside = facts.filter(Boolean).join('; ')
+      const meaning = help.replace(': number that took at most `le` seconds', '')
+      return `- **\`${name.replace(/_bucket$/, '')}\`**${aside && ` (${aside})`}: ${meaning}`
+    })
+    .join('\n')
 }

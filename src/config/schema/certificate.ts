@@ -15,9 +15,9 @@ export const certificateSchema = z
       .max(100)
       .optional()
       .describe(
-        'DNS names and URIs of members, such as `*.shop.internal` or `spiffe://shop.internal/aries/*`. The certificate of a member must have one of these names. `*` accepts every certificate of the authorities. Default: the names in the certificate of this member.',
+        'DNS names and URIs, of which the certificate of a member needs one: `*.shop.internal`, `spiffe://shop.internal/aries/*`. `*` accepts every certificate of the authorities. Default: those in `cert`.',
       ),
   })
   .describe(
-    'Certificate by which this member gets the cluster key from the others, instead of `key` or `keyFile`. The files are read again when they change.',
+    'Gets the cluster key from the other members by a certificate, instead of `key` or `keyFile`. Changed files are reloaded.',
   )

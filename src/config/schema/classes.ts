@@ -21,12 +21,12 @@ const nearSchema = z
 
 const pinSchema = z
   .union([id, z.array(id).min(1).max(1_000)])
-  .describe('The only nodes that workers of the class may run on: one id, or a list. Default: all.')
+  .describe('Ids of the only nodes that run these workers. Default: all.')
 
 const lifecycleSchema = z
   .enum(['start-first', 'stop-first'])
   .describe(
-    'How a deploy or a move restarts an application of `workerFromNode` (docs/reference/node-applications.md). `start-first`: the new copy loads while the old copy serves. `stop-first`: the old copy exits first, and requests wait meanwhile. Default: `stop-first` if the class has `isolation: process` and all its routes have a constant `key`, otherwise `start-first`.',
+    'How a deploy or a move restarts an application of `workerFromNode` (docs/reference/node-applications.md). `start-first`: the new process loads while the old one serves. `stop-first`: the old one exits first, and requests wait meanwhile. Default: `stop-first` if the class has `isolation: process` and all its routes have a constant `key`, otherwise `start-first`.',
   )
 
 export type Lifecycle = z.output<typeof lifecycleSchema>
@@ -38,14 +38,12 @@ const placeShape = {
   spread: z
     .boolean()
     .default(false)
-    .describe(
-      'Spreads the workers of the class evenly over the nodes, unless their loads differ much.',
-    ),
+    .describe('Spreads the workers evenly over the nodes, unless their loads differ much.'),
   stay: z
     .boolean()
     .default(false)
     .describe(
-      'Excludes workers of the class from rebalancing. Only a drain, a node that is sick or runs out of memory, `pin` or an operator moves them.',
+      'Excludes the workers from rebalancing. Only a drain, a node that is sick or runs out of memory, `pin` or an operator moves them.',
     ),
   perNodeMax: integer(1)
     .optional()
@@ -57,20 +55,16 @@ export const classSchema = z
     worker: z
       .string()
       .optional()
-      .describe(
-        'Module of the class. Needed only if no route leads to the class, because only tasks and other workers use it.',
-      ),
+      .describe('Module of the class. Needed only if no route or schedule names it.'),
     queueMax: integer(1).optional().describe('Overrides `host.queueMax`.'),
     requestTimeoutMs: ms
       .optional()
       .describe(
-        'Maximum time of a turn, and maximum wait in the mailbox, in milliseconds; after that, the request gets 504. `front.responseTimeoutMs` limits the sum of both. Default: `host.requestTimeoutMs`.',
+        'Maximum time of a turn, and of the wait for it, in milliseconds; then the request gets 504. `front.responseTimeoutMs` limits the sum of both. Default: `host.requestTimeoutMs`.',
       ),
     stateBytesMax: stateBytes
       .optional()
-      .describe(
-        'Maximum stored size of the state of one worker, in bytes, without its database. A turn that exceeds it is rolled back. Default: `host.stateBytesMax`.',
-      ),
+      .describe('Overrides `host.stateBytesMax`, in bytes. The database does not count.'),
     sqlBytesMax: quantity('B', 65_536, 10_737_418_240)
       .default(1_073_741_824)
       .describe(
@@ -84,13 +78,13 @@ export const classSchema = z
     standby: integer(0, 1)
       .default(0)
       .describe(
-        "Number of nodes that keep a copy of each worker in memory, updated with every commit. When the worker's node fails, the worker continues from the copy instead of being loaded from the store. Costs memory for the state and network traffic for its changes.",
+        'Nodes that keep a replica of each worker in memory, so that a failover need not load it from the store. Costs memory, and traffic for each commit.',
       ),
     isolation: z
       .enum(['shared', 'process'])
       .default('shared')
       .describe(
-        '`process`: each worker runs in a host process of its own, so a crash or an endless turn affects no other worker. Each process costs about 60 MB of memory and a third of a second to start. `shared`: workers share the host processes of their node (`host.processes`).',
+        '`shared`: workers share `host.processes`. `process`: each has its own, so a crash or an endless turn affects no other. That costs about 60 MB, and a third of a second to start.',
       ),
     memoryMb: quantity('MiB', 64)
       .optional()
@@ -101,19 +95,19 @@ export const classSchema = z
     stopTimeoutMs: ms
       .default(30_000)
       .describe(
-        'Maximum time in milliseconds for an application of `workerFromNode` to save and exit, counted from the end of its last response. With `lifecycle: stop-first`, the time counts from SIGTERM, because new requests wait meanwhile.',
+        'Maximum time in milliseconds for an application of `workerFromNode` to save and exit, counted from the end of its last response. With `stop-first`, it counts from SIGTERM.',
       ),
     sessions: z
       .literal('durable')
       .optional()
       .describe(
-        '`durable`: WebSockets stay open when the process or node of their worker fails, as with `static sessions` of the class. A change takes effect when a worker opens again. Default: `static sessions` of the class.',
+        '`durable`: WebSockets stay open when the process or node of their worker fails. A change takes effect when a worker opens again. Default: `static sessions` of the class.',
       ),
     ...placeShape,
     sleepAfterMs: sleepAfterMs
       .optional()
       .describe(
-        'Idle time in milliseconds after which a worker is unloaded from memory; 0: never. An application whose `lifecycle` is `stop-first` never sleeps. Default: `host.sleepAfterMs`.',
+        'Overrides `host.sleepAfterMs`, in milliseconds. An application with `stop-first` never sleeps.',
       ),
   })
   .describe('Limits and placement of the workers of one class.')
@@ -122,14 +116,14 @@ export const classesSchema = z
   .record(z.string(), classSchema)
   .default({})
   .describe(
-    'Limits and placement per worker class. The key is the name of the class, which is the file name of its module. Changes take effect at once.',
+    'Limits and placement of each worker class, by the file name of its module. Changes take effect at once.',
   )
 
 export const resourcesSchema = z
   .record(z.string(), z.array(id).min(1).max(1_000))
   .default({})
   .describe(
-    'Resources that only some nodes have, such as a disk with files or a device: the name, and the nodes that have it. Used by `near` of a class.',
+    'Names of resources, such as a disk or a device, each with the nodes that have it. Used by `near`.',
   )
 
 /** The preferred place of the workers of a class. */

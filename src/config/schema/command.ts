@@ -31,9 +31,7 @@ export const routeCommandKeys = {
   env: z
     .record(z.string().regex(/^[A-Za-z_]\w*$/, 'is not a valid name of a variable'), argument)
     .optional()
-    .describe(
-      'Further variables of the program. `$PORT` in a value stands for its port. Absent: it has the variables of tasks.',
-    ),
+    .describe('Variables beyond those of tasks. `$PORT` in a value stands for the port.'),
   behindFirewall: z
     .boolean()
     .optional()
@@ -58,7 +56,7 @@ export const commandSchema = z.strictObject({
     ),
   pin: oneOrMore(id, 1_000)
     .optional()
-    .describe('The only nodes that run the program: one id, or a list. Default: all.'),
+    .describe('Ids of the only nodes that run the program. Default: all.'),
   protocol: z
     .enum(['http', 'h2c'])
     .default('http')
@@ -76,9 +74,7 @@ export const commandSchema = z.strictObject({
   stopSignal: z
     .enum(STOP_SIGNALS)
     .default('SIGTERM')
-    .describe(
-      'The signal that the program of an old copy gets, once, when its responses have ended.',
-    ),
+    .describe('The signal that an old copy gets, once, when its responses have ended.'),
   stopTimeoutMs: ms
     .default(30_000)
     .describe('Time in milliseconds after `stopSignal` at which the processes are killed.'),
@@ -86,7 +82,7 @@ export const commandSchema = z.strictObject({
     .enum(['start-first', 'stop-first'])
     .optional()
     .describe(
-      '`start-first`: a new copy starts while the old copy serves. `stop-first`: all processes of the old copy have ended before the new copy starts, and requests wait meanwhile. Default: `stop-first` with `count: 1`, or if the command has one copy on one node and `push.linkedFolders` has more than caches, otherwise `start-first`.',
+      '`start-first`: a new copy starts while the old one serves. `stop-first`: the old one ends first, and requests wait meanwhile. Default: `stop-first` with `count: 1`, or if the command has one copy on one node and `push.linkedFolders` has more than caches, otherwise `start-first`.',
     ),
 })
 
@@ -99,16 +95,12 @@ export const backgroundSchema = z.strictObject({
     .describe(
       'Copies in the whole cluster. Each starts on the node where it costs least, and elsewhere when that node fails. With 1, two copies never run at once.',
     ),
-  env: routeCommandKeys.env.describe(
-    'Further variables of the program. Absent: it has the variables of tasks.',
-  ),
+  env: routeCommandKeys.env.describe('Variables beyond those of tasks.'),
   pin: commandSchema.shape.pin,
-  stopSignal: commandSchema.shape.stopSignal.describe(
-    'The signal that the program of an old copy gets, once.',
-  ),
+  stopSignal: commandSchema.shape.stopSignal.describe('The signal that an old copy gets, once.'),
   stopTimeoutMs: commandSchema.shape.stopTimeoutMs,
   lifecycle: commandSchema.shape.lifecycle.describe(
-    '`start-first`: a new copy starts while the old copy runs. `stop-first`: all processes of the old copy have ended before the new copy starts. Default: `stop-first` with `count: 1`, otherwise `start-first`.',
+    'Whether a new copy starts before or after the old one has ended. Default: `stop-first` with `count: 1`, otherwise `start-first`.',
   ),
 })
 
@@ -116,7 +108,7 @@ export const commandsSchema = z
   .record(label, z.union([commandLine, backgroundSchema]))
   .optional()
   .describe(
-    'Background processes by name, such as the consumers of a queue. They have no port. A command line alone runs as exactly one copy in the cluster (docs/reference/commands.md).',
+    'Background processes without a port, such as the consumers of a queue, by name. A command line alone runs as exactly one copy in the cluster (docs/reference/commands.md).',
   )
 
 export type CommandSettings = z.output<typeof commandSchema>

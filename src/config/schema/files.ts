@@ -21,14 +21,12 @@ const fileHeader = fieldName.refine(
 
 export const filesTerms = {
   files: text.describe(
-    'Folder with the files, relative to this file. What `*` matches in the path is the name of the file. Hidden files, whose names begin with a dot, are not served, except in `/.well-known/`.',
+    'Folder with the files, relative to this file. What `*` matches names the file. Names that begin with a dot are not served, except in `/.well-known/`.',
   ),
   index: name.default('index.html').describe('File that is served for a folder.'),
   fallback: name
     .optional()
-    .describe(
-      'File that is served for pages that do not exist, for apps that have their own routes in the browser, such as `index.html`. Absent: such requests get 404.',
-    ),
+    .describe('File for pages that do not exist, as in a single-page app. Default: 404.'),
   extensions: z
     .array(
       z.string().regex(/^[^./\\\0][^/\\\0]*$/, 'must be an ending without its dot, such as `html`'),
@@ -37,14 +35,12 @@ export const filesTerms = {
     .max(8)
     .optional()
     .describe(
-      'File extensions to try when there is no file with the requested name: with `[html]`, `/about` serves `about.html`. Absent: none.',
+      'Extensions to try for a missing file: with `[html]`, `/about` serves `about.html`. Absent: none.',
     ),
   browse: z
     .boolean()
     .optional()
-    .describe(
-      'Lists the files of a folder that has no `index`, as a page or as JSON. Absent: such requests get 404.',
-    ),
+    .describe('Lists a folder without `index`, as a page or JSON. Default: 404.'),
   fileHeaders: z
     .record(
       z
@@ -57,7 +53,7 @@ export const filesTerms = {
     )
     .optional()
     .describe(
-      'Response headers by the name of the file: `"*.{js,css}": { Cache-Control: max-age=3600 }`. If several patterns match, all of them apply, and later headers replace earlier headers.',
+      'Response headers by the name of the file: `"*.{js,css}": { Cache-Control: max-age=3600 }`. All matching patterns apply, and later headers replace earlier ones.',
     ),
 }
 

@@ -14,7 +14,7 @@ export const frontSchema = z
       .enum(['node', 'io_uring', 'auto'])
       .default('auto')
       .describe(
-        "How the front reads and writes connections: with Node's sockets, or with io_uring, which uses less CPU for small requests and needs Linux 6.0. HTTP/2 always uses Node's sockets. Where io_uring is not available, the front uses Node's sockets, and `aries status` says so.",
+        'The I/O of connections. `io_uring` uses less CPU for small requests, and needs Linux 6.0. Without it, the front uses `node`, and `aries status` says so. HTTP/2 always uses `node`.',
       ),
     headBytesMax: quantity('B', 1_024, 1_048_576)
       .default(32_768)
@@ -28,22 +28,18 @@ export const frontSchema = z
       .boolean()
       .default(false)
       .describe(
-        'Accepts request heads in which some lines end with CR LF and others with LF, and chunked bodies whose lines end with LF. Leave it off behind a proxy that passes such requests on unchanged, because the proxy and Aries could disagree about where a request ends (request smuggling). Heads in which all lines end with LF are always accepted.',
+        'Accepts heads that mix CR LF and LF, and chunked bodies with LF. Behind a proxy that passes these on unchanged, it allows request smuggling. Heads with only LF are always accepted.',
       ),
     bodyBytesMax: quantity('B', 0)
       .default(104_857_600)
-      .describe(
-        'Maximum size of a request body, in bytes. Bodies are streamed, so memory is not the limit.',
-      ),
+      .describe('Maximum size of a request body, in bytes. Bodies are streamed.'),
     replayBytesMax: quantity('B', 0)
       .default(65_536)
-      .describe(
-        'Request bodies up to this size in bytes are buffered, so that their requests can be retried.',
-      ),
+      .describe('Request bodies up to this size in bytes are buffered for retries.'),
     keptBytesMax: quantity('B', 0)
       .default(67_108_864)
       .describe(
-        'Maximum total size of buffered request bodies per shard, in bytes. Bodies are buffered while their requests wait for a target or may be retried. Beyond the limit, waiting requests get 503.',
+        'Total size per shard of the bodies of requests that wait or may be retried, in bytes. Beyond it, waiting requests get 503.',
       ),
     connectionsMax: integer(1)
       .default(20_000)
@@ -53,7 +49,7 @@ export const frontSchema = z
     waitingMax: integer(1)
       .default(10_000)
       .describe(
-        'Maximum requests per shard that wait for their worker to have an owner, for example during a failover. Further requests get 503.',
+        'Maximum requests per shard that wait for their worker to have an owner. Further requests get 503.',
       ),
     headTimeoutMs: ms
       .default(15_000)
@@ -63,7 +59,7 @@ export const frontSchema = z
     idleTimeoutMs: ms
       .default(75_000)
       .describe(
-        'Maximum time in milliseconds that a client connection stays open without a request. Keep it longer than the keep-alive time of a load balancer in front of Aries.',
+        'How long a client connection stays open without a request, in milliseconds. Keep it above the keep-alive time of a load balancer in front.',
       ),
     bodyIdleTimeoutMs: ms
       .default(30_000)
@@ -73,7 +69,7 @@ export const frontSchema = z
     streamIdleTimeoutMs: msOrNone
       .default(3_600_000)
       .describe(
-        'Maximum time in milliseconds between two chunks of a response of unknown length, such as an event stream, a watch or a long poll. 0: no limit.',
+        'Maximum time in milliseconds between two chunks of a response of unknown length, such as an event stream. 0: no limit.',
       ),
     connectTimeoutMs: ms
       .optional()
@@ -93,7 +89,7 @@ export const frontSchema = z
     ownerTimeoutMs: ms
       .default(10_000)
       .describe(
-        'Maximum time in milliseconds that a request waits until its worker has an owner, or until a node can take its task.',
+        'Maximum wait for the owner of a worker, or for a node that takes a task, in milliseconds.',
       ),
     tunnelIdleTimeoutMs: msOrNone
       .default(3_600_000)
@@ -103,7 +99,7 @@ export const frontSchema = z
     shedLagMs: ms
       .default(500)
       .describe(
-        'Average event loop delay of a shard, in milliseconds, above which it rejects requests of low priority with 503. Above twice the delay it also rejects requests of normal priority. The share of rejected requests grows with the delay.',
+        'Average event loop delay in milliseconds above which a shard rejects a growing share of low-priority requests with 503. Above twice the delay, it also rejects normal ones.',
       ),
     http2: z
       .strictObject({
@@ -118,18 +114,16 @@ export const frontSchema = z
         sessionMemoryMb: quantity('MB', 1, 1_024)
           .default(10)
           .describe(
-            'Maximum size of the responses that wait for one client to read them, in MB. Above it, new streams are refused. Request bodies that wait for their targets have a limit of the same size, above which the window of the connection shrinks.',
+            'Maximum unread responses of one client, in MB; above it, new streams are refused. Above as much of waiting request bodies, the window of the connection shrinks.',
           ),
         resetsPerSecond: integer(1)
           .default(33)
           .describe(
-            'How many streams a second one connection may cancel right after opening them. Each answered request allows one more. A connection above this rate is closed when its running streams have ended (rapid reset, CVE-2023-44487).',
+            'How many streams a second one connection may cancel right after opening them. Each answered request allows one more. A faster connection is closed after its running streams (rapid reset, CVE-2023-44487).',
           ),
         resetsBurst: integer(1)
           .default(1_000)
-          .describe(
-            'Number of streams that one connection may cancel at once, for example when the user leaves a page.',
-          ),
+          .describe('Streams that one connection may cancel at once.'),
       })
       .prefault({})
       .describe('Limits per HTTP/2 client connection.'),
@@ -137,14 +131,14 @@ export const frontSchema = z
       .array(trustable)
       .default([])
       .describe(
-        'Addresses and subnets of trusted proxies in front of Aries; `unix`: every client on a Unix socket. `X-Forwarded-…` and `Forwarded` headers from trusted proxies are used and passed on; those from other clients are removed.',
+        'Addresses and subnets of proxies whose `X-Forwarded-…` and `Forwarded` headers are used and passed on; `unix`: clients on a Unix socket. Other clients lose these headers.',
       ),
     connectTo: z
       .array(z.string().refine(isConnectPlace, 'must be a host and a port, as in example.com:443'))
       .max(1_000)
       .default([])
       .describe(
-        'Destinations that clients may reach with `CONNECT`, as `host:port`. `*.example.com:443` allows every name below `example.com`. Empty: `CONNECT` is disabled. Every client that can reach a listener can reach these destinations from the address of the front.',
+        'Destinations that clients may reach with `CONNECT`, as `host:port`. `*.example.com:443` allows every name below `example.com`. Empty: `CONNECT` is disabled. Any client can reach them, from the address of the front.',
       ),
     forwarded: z
       .boolean()
@@ -155,13 +149,13 @@ export const frontSchema = z
       .regex(/^[\w!#$%&'*+.^`|~-]{1,64}$/, 'must be a name without spaces, as in `aries`')
       .optional()
       .describe(
-        'Name of the front in the `Via` header that targets receive. Absent: no `Via` header, because some servers, such as nginx, do not compress responses to requests that have one.',
+        'Name of the front in a `Via` header for targets. Default: none, because with it some servers, such as nginx, do not compress.',
       ),
     requestId: z
       .union([z.boolean(), z.literal('keep')])
       .default('keep')
       .describe(
-        "Assigns an `X-Request-Id` to each request. It is sent to targets and workers, written to the logs, and returned to clients with errors. `keep`: uses the id from the client, or a new one if there is none. `true`: accepts an id only from trusted proxies. `false`: assigns no id and passes the client's header through unchanged.",
+        "Gives each request an `X-Request-Id`, for targets, logs and error responses. `keep`: uses that of the client, if any. `true`: accepts an id only from trusted proxies. `false`: assigns no id and passes the client's header through unchanged.",
       ),
     trace: z
       .strictObject({
@@ -172,7 +166,7 @@ export const frontSchema = z
           .strictObject({
             url: z
               .url({ protocol: /^https?$/ })
-              .describe('URL of the OTLP collector, such as `http://127.0.0.1:4318/v1/traces`.'),
+              .describe('URL of the OTLP collector, usually with the path `/v1/traces`.'),
             headers: z
               .record(z.string(), z.string())
               .default({})
@@ -181,18 +175,18 @@ export const frontSchema = z
             queueMax: integer(1, 50_000)
               .default(2_000)
               .describe(
-                'Maximum number of traced requests that wait for export, and that each shard traces per second. Further spans are dropped.',
+                'Maximum traced requests that wait for export, and that each shard traces per second. Further spans are dropped.',
               ),
             timeoutMs: ms.default(10_000).describe('Maximum time in milliseconds to send a batch.'),
           })
           .optional()
           .describe(
-            'Exports sampled requests as OpenTelemetry spans, by OTLP over HTTP with JSON: one span for the request and one for each attempt. Absent: no export.',
+            'Exports an OpenTelemetry span for each sampled request and each attempt, by OTLP over HTTP with JSON. Absent: no export.',
           ),
       })
       .optional()
       .describe(
-        'W3C trace context. A valid `traceparent` from the client is continued; otherwise a new trace starts. Absent: trace headers pass through unchanged.',
+        'W3C trace context. Continues a valid `traceparent`, or starts a trace. Absent: trace headers pass through unchanged.',
       ),
     explain: z
       .strictObject({
@@ -203,33 +197,31 @@ export const frontSchema = z
           ),
         keep: integer(1, 1_000)
           .default(100)
-          .describe(
-            'Number of recorded requests that each shard keeps, newest first. Also the maximum number of recordings that start per second.',
-          ),
+          .describe('Recordings that each shard keeps, and the most that start per second.'),
       })
       .optional()
       .describe(
-        'Records requests for `aries explain --requests`: the route, the candidates with their costs, the attempts and the times. Absent: no recording.',
+        'Records the route, candidates, attempts and times of requests, for `aries explain --requests`. Default: off.',
       ),
     drainTimeoutMs: ms
       .default(25_000)
       .describe(
-        'Time in milliseconds for requests in flight to finish when the front stops, unless `finishTimeoutMs` gives them more (docs/reference/front-restart.md). Tunnels and event streams of a GET, which may never finish, get 3 s. Keep both settings below the time after which your service manager kills the front.',
+        'Time in milliseconds for requests in flight to finish when the front stops, unless `finishTimeoutMs` gives them more (docs/reference/front-restart.md). Tunnels and event streams of a GET get 3 s. Keep both settings below the kill timeout of your service manager.',
       ),
     handoverTimeoutMs: ms
       .default(60_000)
       .describe(
-        'Maximum time in milliseconds that the connections of a front stay open after a new process has replaced it: tunnels, raw connections and long responses continue until then. `finishTimeoutMs` gives running requests more time.',
+        'How long a replaced front keeps its tunnels, raw connections and long responses, in milliseconds. `finishTimeoutMs` gives running requests more time.',
       ),
     handoverSpreadMs: ms
       .default(10_000)
       .describe(
-        'Time in milliseconds over which a replaced process closes the WebSockets of workers (code 1012), so that their clients do not all reconnect at once. Those of the old copies of a command close within this time, too, unless their clients come back slowly.',
+        'Time in milliseconds over which a replaced process closes the WebSockets of workers (code 1012), so that clients do not all reconnect at once. So do old copies of a command, unless their clients come back slowly.',
       ),
     moveTimeoutMs: ms
       .default(3_000)
       .describe(
-        'Maximum time in milliseconds for which new clients wait before a virtual IP moves, so that running responses and HTTP/2 connections can end. If the front has recently served slower responses, clients may wait until `drainTimeoutMs` is over.',
+        'Maximum wait in milliseconds of new clients before a virtual IP moves, so that running responses and HTTP/2 connections can end. After recent slower responses, they may wait for `drainTimeoutMs`.',
       ),
     passOn: z
       .union([z.boolean(), z.literal('auto')])
@@ -250,13 +242,13 @@ export const frontSchema = z
 export const accessLogSchema = z
   .strictObject({
     file: text.describe(
-      'Destination: a file, relative to the configuration, or `stdout`. When the file is moved away, for example by log rotation, a new file is created.',
+      'Destination: a file, relative to the configuration, or `stdout`. After log rotation, a new file is created.',
     ),
     format: z
       .enum(['json', 'common', 'combined'])
       .default('json')
       .describe(
-        '`json`: one object per line. `common`: the Common Log Format of web servers. `combined`: the same with referer and user agent, as nginx writes it.',
+        '`json`: one object per line. `common`: the Common Log Format. `combined`: the same with referer and user agent, as nginx writes it.',
       ),
     sample: fraction
       .default(1)
@@ -271,4 +263,4 @@ export const accessLogSchema = z
       .describe('Also logs each connection of a TCP listener, when it ends. Absent: `false`.'),
   })
   .optional()
-  .describe('Access log: one line for each HTTP request. Absent: no access log.')
+  .describe('Logs one line for each HTTP request. Default: off.')

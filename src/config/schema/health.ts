@@ -11,7 +11,7 @@ const check = {
   service: z
     .string()
     .max(127)
-    .describe('Name of the service that a `grpc` check asks about. Default: the whole server.'),
+    .describe('The service that a `grpc` check asks about. Default: the whole server.'),
   path: z.string().startsWith('/').describe('Path that the check requests. Default: `/`.'),
   host: z
     .string()
@@ -29,19 +29,15 @@ const check = {
       'Statuses that count as healthy, such as `204` or `200-399`. Default: `200-399` with `path`, else `100-499`.',
     ),
   intervalMs: ms.describe(
-    'Interval in milliseconds between two checks of an upstream. Absent: 1 s. An upstream that refuses connections is checked every 200 ms for the first 30 s.',
+    'Interval between checks, in milliseconds. Absent: 1 s. An upstream that refuses connections is checked every 200 ms for the first 30 s.',
   ),
   idleIntervalMs: ms.describe(
-    'Interval for a healthy upstream that received no request since its last check. Absent: `intervalMs`; if the check of a TCP listener only opens a connection, the interval grows fourfold with each check, because MySQL blocks an address that keeps connecting without a login.',
+    'Interval for a healthy upstream without a request since its last check. Absent: `intervalMs`; if a TCP listener only checks by connecting, it grows fourfold with each check, because MySQL blocks an address that keeps connecting without a login.',
   ),
-  jitter: fraction.describe(
-    'Random variation of the interval, as a fraction of it, so that checks do not coincide.',
-  ),
-  timeoutMs: ms.describe('Maximum time in milliseconds for an upstream to answer a check.'),
-  rise: integer(1).describe(
-    'Successful checks in a row after which an unhealthy upstream is healthy again.',
-  ),
-  fall: integer(1).describe('Failed checks in a row after which an upstream is unhealthy.'),
+  jitter: fraction.describe('Fraction by which the interval varies at random.'),
+  timeoutMs: ms.describe('Time limit of a check, in milliseconds.'),
+  rise: integer(1).describe('Successful checks in a row that make an upstream healthy again.'),
+  fall: integer(1).describe('Failed checks in a row that make an upstream unhealthy.'),
 }
 
 export const healthSchema = z
@@ -59,16 +55,14 @@ export const healthSchema = z
     fall: check.fall.default(2),
   })
   .prefault({})
-  .describe(
-    'Health checks of the upstreams. A backend, route or TCP listener can override these settings.',
-  )
+  .describe('Health checks of upstreams. Backends, routes and TCP listeners can override them.')
 
 /** The check of a backend or of one of its entries. */
 export const ownHealthSchema = z
   .strictObject({
     ...check,
     kind: check.kind.describe(
-      '`http`: sends a request for `path`. `tcp`: opens a connection, with `send` and `expectText` if they are set. `grpc`: calls `grpc.health.v1.Health/Check`; for `http://` and `https://` only with `port`. `none`: no checks; a server that cannot be reached is out for `intervalMs`. Default: `http` if `path`, `host` or `expect` is set, else `tcp`.',
+      'As the top-level `health.kind`, with the same default. `tcp` also uses `send` and `expectText`. `grpc` needs `port` for `http://` and `https://`.',
     ),
     tls: z
       .union([z.boolean(), upstreamTls])
@@ -76,7 +70,7 @@ export const ownHealthSchema = z
         'Whether the check uses TLS, or its own TLS options, such as `{ verify: false }`. Absent: the same as for requests.',
       ),
     port: port.describe(
-      'Port to which the health check connects. A check at this port sends no PROXY header, and an `http` check uses HTTP/1.1. Absent: the port of the server.',
+      'Another port for the check, which then sends no PROXY header, and uses HTTP/1.1 for `http`. Default: that of the server.',
     ),
     send: text.describe('Text that a `tcp` check sends, such as `"PING\\r\\n"`.'),
     expectBody: text.describe(
@@ -92,39 +86,39 @@ export type OwnHealth = z.infer<typeof ownHealthSchema>
 
 const rules = {
   consecutive5xx: integer(0).describe(
-    'Consecutive 5xx responses or failed requests, as seen by one shard, after which an upstream is ejected. 0: disabled.',
+    'Consecutive 5xx responses or failed requests at one shard that eject an upstream. 0: disabled.',
   ),
   consecutiveGateway: integer(0).describe(
     'Like `consecutive5xx`, but counts only 502, 503, 504 and failed requests. 0: disabled.',
   ),
   intervalMs: ms.describe('Interval in milliseconds over which success rates are measured.'),
   ejectionMs: ms.describe(
-    'How long an upstream is ejected, in milliseconds, multiplied by the number of its ejections. Absent: the upstream gets a test request about every two seconds, and returns after three successes in a row, or after 30 seconds times the number of its ejections.',
+    'Ejection time, multiplied by the number of ejections, in milliseconds. Absent: the upstream gets a test request about every two seconds, and returns after three successes in a row, or as with `30s`.',
   ),
   ejectionMsMax: ms.describe('Maximum ejection time in milliseconds.'),
   ejectedMax: fraction.describe(
-    "Maximum fraction of a route's upstreams that may be ejected at the same time, rounded down: 0.1 of five upstreams is none. Absent: a tenth, but always at least one. If a command runs on several nodes, the copies of one node may count as one upstream.",
+    "Maximum fraction of a route's upstreams that are ejected at once, rounded down. Default: a tenth, but at least one. If a command runs on several nodes, the copies of one node may count as one upstream.",
   ),
   upstreamsMin: integer(2).describe(
-    'Success rates are compared only if at least this many upstreams had `requestsMin` requests in the interval.',
+    'Success rates are compared only if this many upstreams have `requestsMin` requests.',
   ),
   requestsMin: integer(1).describe(
-    'The success rate of an upstream counts only if the upstream had at least this many requests in the interval.',
+    'Requests that an upstream needs in the interval for its success rate to count.',
   ),
   deviations: z
     .number()
     .min(0)
     .max(100)
     .describe(
-      'An upstream is ejected when its success rate is this many standard deviations below the mean. 0: disabled.',
+      'Ejects an upstream whose success rate is this many standard deviations below the mean. 0: disabled.',
     ),
   failureRate: fraction.describe(
-    'An upstream is ejected when this fraction of its requests in the interval failed. 0: disabled.',
+    'Ejects an upstream when this fraction of its requests in the interval fails. 0: disabled.',
   ),
   endedByCheck: z
     .boolean()
     .describe(
-      'Ends an ejection when a health check succeeds, as Envoy does. Use it only if the checks request the same things as clients.',
+      'Ends an ejection when a health check succeeds, as Envoy does. Use it only if checks request what clients do.',
     ),
 }
 
@@ -144,7 +138,7 @@ export const outliersSchema = z
   })
   .prefault({})
   .describe(
-    'Outlier detection: an upstream whose responses to clients are worse than those of the others is ejected for a while. A route can override these settings.',
+    'Ejects an upstream for a while if its responses are worse than those of the others. Routes can override it.',
   )
 
 export const routeOutliersSchema = z

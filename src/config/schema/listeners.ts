@@ -36,7 +36,7 @@ const acmeSchema = z
     directory: z
       .url({ protocol: /^https$/, error: 'must be an https:// URL' })
       .default('https://acme-v02.api.letsencrypt.org/directory')
-      .describe("ACME directory of the certificate authority. Default: Let's Encrypt."),
+      .describe('ACME directory of the certificate authority.'),
     externalAccount: z
       .strictObject({
         id: text.describe('Key identifier (`kid`).'),
@@ -49,12 +49,10 @@ const acmeSchema = z
           .describe('HMAC key.'),
       })
       .optional()
-      .describe(
-        'Account at the authority that certificates are ordered for (External Account Binding). ZeroSSL, Google and others require it.',
-      ),
+      .describe('External Account Binding, which ZeroSSL, Google and others require.'),
   })
   .describe(
-    'Obtains and renews certificates by ACME. The authority has to reach a listener with TLS at port 443 of each domain, or a listener without TLS at port 80. By using this setting, you accept the terms of service of the authority.',
+    'Obtains and renews certificates by ACME. The authority has to reach each domain at port 443 with TLS, or at port 80 without. With this setting, you accept its terms of service.',
   )
 
 const clientAuthSchema = z
@@ -76,12 +74,12 @@ const clientAuthSchema = z
     certificateHeader: passedName(fieldName)
       .optional()
       .describe(
-        'Request header that tells the target the whole certificate, such as `Client-Cert`. Clients cannot set it.',
+        'Request header with the whole certificate, such as `Client-Cert`. Clients cannot set it.',
       ),
     chainHeader: passedName(fieldName)
       .optional()
       .describe(
-        'Request header with the further certificates that the client has sent, such as `Client-Cert-Chain`. Clients cannot set it. With it, TLS sessions are not resumed.',
+        'Request header with the rest of the chain, such as `Client-Cert-Chain`. Clients cannot set it. With it, TLS sessions are not resumed.',
       ),
     certificateFormat: z
       .enum(['rfc9440', 'pem'])
@@ -107,7 +105,7 @@ const tlsSettings = z.strictObject({
     .max(20_000)
     .default([])
     .describe(
-      'Certificates, selected by the host name that the client requests (SNI); the first one is the default. Required without `acme`. Files that change are reloaded; open connections are not affected.',
+      'Selected by SNI; the first is the default. Required without `acme`. Changed files are reloaded for new connections.',
     ),
   acme: acmeSchema.optional(),
   clientAuth: clientAuthSchema.optional(),
@@ -124,14 +122,12 @@ const tlsSettings = z.strictObject({
     )
     .optional()
     .describe(
-      'Cipher list in the format of OpenSSL. Names that begin with `TLS_` select the ciphers of TLS 1.3. Absent: the ciphers of Node.js.',
+      'Cipher list in the format of OpenSSL. Names that begin with `TLS_` select the ciphers of TLS 1.3. Default: those of Node.js.',
     ),
   redirectHttp: z
     .boolean()
     .default(false)
-    .describe(
-      'Redirects requests that come to this port without TLS to the same URL with `https`. Default: such requests get 400.',
-    ),
+    .describe('Redirects plain requests at this port to `https`. Otherwise they get 400.'),
 })
 
 const hasCertificate = (tls: { certificates: unknown[]; acme?: unknown }): boolean =>
@@ -140,7 +136,7 @@ const NO_CERTIFICATE = 'needs `certificates` or `acme`'
 
 const tlsSchema = tlsSettings
   .refine(hasCertificate, NO_CERTIFICATE)
-  .describe('Enables TLS: the listener accepts HTTPS and WSS. Absent: no encryption.')
+  .describe('Accepts HTTPS and WSS. Default: no encryption.')
 
 const tcpTls = tlsSettings
   .omit({ redirectHttp: true })
@@ -182,7 +178,7 @@ const base = {
   name: label
     .optional()
     .describe(
-      'Name by which routes refer to this listener, and which the access log shows for TCP connections. Several listeners may have the same name.',
+      'Name for the `listener` of routes, and for the access log of TCP. Listeners may share a name.',
     ),
   proxyProtocol: z
     .strictObject({
@@ -190,14 +186,12 @@ const base = {
         .array(trustable)
         .min(1)
         .describe(
-          'Addresses and subnets of the proxies that must send a PROXY header (version 1 or 2); `unix`: every client on a Unix socket. Connections from other addresses are accepted without a header.',
+          'Addresses and subnets of the proxies that must send a PROXY header (version 1 or 2); `unix`: every client on a Unix socket. Others connect without a header.',
         ),
       timeoutMs: ms.default(3_000).describe('Maximum time in milliseconds to receive the header.'),
     })
     .optional()
-    .describe(
-      'Reads the client address from the PROXY protocol header. Absent: PROXY headers are not accepted.',
-    ),
+    .describe('Reads the client address from a PROXY header. Default: none is accepted.'),
   mode: z
     .string()
     .regex(/^0?[0-7]{3}$/, 'must be three octal digits, as in 660')
@@ -211,7 +205,7 @@ const { allow, deny } = optionKeys('all')
 
 const tcpBase = {
   allow: allow.describe(
-    'Addresses and subnets of the clients that may connect; `unix`: every client on a Unix socket. Connections from other addresses are reset. With `proxyProtocol`, the address in the PROXY header is checked. Default: all.',
+    'Addresses and subnets that may connect; `unix`: clients on a Unix socket. Others are reset. With `proxyProtocol`, the reported address counts. Default: all.',
   ),
   deny: deny.describe('Addresses and subnets that are reset, even if `allow` contains them.'),
   ...base,
@@ -230,13 +224,13 @@ export const listenerSchema = z.union([
         .enum(['https'])
         .optional()
         .describe(
-          '`https`: a TCP balancer in front of the listener terminates TLS for all clients, so their requests count as HTTPS. Absent: a request counts as HTTPS only if the listener has `tls`, or if a PROXY header or a trusted proxy reports HTTPS.',
+          '`https`: a TCP balancer in front of the listener terminates TLS for all clients, so their requests count as HTTPS. Default: only with `tls`, or if a PROXY header or a trusted proxy says so.',
         ),
       http2: z
         .boolean()
         .optional()
         .describe(
-          'Enables HTTP/2 in addition to HTTP/1.1. With `tls` the client chooses by ALPN. Without `tls`, it accepts h2c with prior knowledge. Default: `true` with `tls`, else `false`.',
+          'Also accepts HTTP/2: by ALPN with `tls`, or else as h2c with prior knowledge. Default: `true` with `tls`, else `false`.',
         ),
       ...base,
     })
@@ -289,9 +283,7 @@ export const listenerSchema = z.union([
         )
         .min(1)
         .max(1_000)
-        .describe(
-          'Routes TLS connections by server name (SNI) without decrypting them. The upstream servers hold the certificates.',
-        ),
+        .describe('Routes by server name without decrypting. The upstreams hold the certificates.'),
       ...tcpBackendKeys,
       backend: backendName.optional(),
       upstreams: tcpUpstreams
@@ -325,7 +317,7 @@ export const listenerSchema = z.union([
       tls: tcpTls,
       ...tcpBase,
     })
-    .describe('Forwards each connection to a worker, on whichever node it runs.'),
+    .describe('Forwards each connection to a worker.'),
   z
     .strictObject({ tcp, backend: backendName, tls: tcpTls, ...tcpBase })
     .describe('Forwards each TCP connection to a named group of servers.'),

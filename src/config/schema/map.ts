@@ -13,13 +13,11 @@ const bind = host
 const adminHost = host
   .optional()
   .describe(
-    'Address for the admin API only. `127.0.0.1` restricts it to this machine; another address can restrict it to an operator network. Default: the address of the other ports.',
+    'Address for the admin API only. It can restrict it to this machine or an operator network. Default: that of the other ports.',
   )
 
 export const nodeEntrySchema = z.strictObject({
-  id: id.describe(
-    'Unique name of the node. It must never change, because the node owns its workers under this name.',
-  ),
+  id: id.describe('Unique name, under which the node owns its workers. It must never change.'),
   host: host.describe('Address that the other members reach it at.'),
   gossip: port.describe('UDP port of gossip.'),
   data: port.describe('TCP port for calls from fronts and other nodes.'),
@@ -77,7 +75,7 @@ export const virtualAddressSchema = z.union([
       .regex(/^[^\s/:]{1,15}$/, 'must be the name of an interface, such as eth0')
       .optional()
       .describe(
-        'The network interface that gets the address. Absent: the interface whose network contains the address.',
+        'The network interface that gets the address. Default: the one whose network contains it.',
       ),
     failback: z
       .boolean()
@@ -101,13 +99,11 @@ export const virtualAddressSchema = z.union([
 const isAddress = (text: string): boolean => parseAddress(text) !== undefined
 
 const joinSchema = z.strictObject({
-  max: integer(1, 200)
-    .default(16)
-    .describe('Maximum number of joined members at the same time. Further members are refused.'),
+  max: integer(1, 200).default(16).describe('Maximum joined members. Further ones are refused.'),
   forgetMs: ms
     .default(600_000)
     .describe(
-      'Time in milliseconds during which members try to reach a joined member that failed. After that they remove it.',
+      'How long members try to reach a failed joined member before they remove it, in milliseconds.',
     ),
   seeds: z
     .array(z.string().refine(isAddress, 'must be a host and a port, as in aries-nodes:7200'))
@@ -124,7 +120,7 @@ export const mapSchema = z
       'Name of the cluster. Messages from members of other clusters are ignored.',
     ),
     epoch: integer(1).describe(
-      'Version of the cluster file. Increase it with every change: a changed cluster file with the same epoch is refused.',
+      'Version of this file. Increase it with every change, or the change is refused.',
     ),
     nodes: z
       .array(nodeEntrySchema)
@@ -133,9 +129,7 @@ export const mapSchema = z
       .describe('The declared nodes. Not needed if no route has a task or a worker.'),
     join: joinSchema
       .optional()
-      .describe(
-        'Allows members that are not in the cluster file to join. Absent: only members in the cluster file.',
-      ),
+      .describe('Lets members join that are not in this file. Default: off.'),
     fronts: z.array(frontEntrySchema).max(100).default([]).describe('The declared fronts.'),
     virtualAddresses: z
       .array(virtualAddressSchema)

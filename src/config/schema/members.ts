@@ -39,20 +39,18 @@ export const jobsSchema = z
       .max(1_024)
       .optional()
       .describe(
-        'Total number of cores that the jobs of one node may reserve. Jobs wait in the queue when no node has enough left. Default: all cores of the node.',
+        'Cores that the jobs of one node may reserve. Jobs wait until a node has enough. Default: all.',
       ),
     queueMax: integer(1, 10_000)
       .default(1_000)
       .describe('Maximum queued jobs in the whole cluster. Further jobs are refused at once.'),
     outputBytesMax: quantity('B', 65_536, 10_737_418_240)
       .default(16_777_216)
-      .describe(
-        'Maximum output stored per job, in bytes. When it is exceeded, the oldest output is deleted.',
-      ),
+      .describe('Maximum output stored per job, in bytes. Older output is deleted.'),
     keep: integer(1, 10_000)
       .default(500)
       .describe(
-        'Number of finished jobs that are kept, with their output. Each scheduled command keeps its last ten runs besides.',
+        'Finished jobs that are kept, with their output. Each scheduled command keeps its last ten runs besides.',
       ),
     keepHours: quantity('h', 1, 8_760)
       .default(168)
@@ -89,9 +87,7 @@ export const adminSchema = z
     open: z
       .array(z.enum(OPEN_PATHS))
       .default([...OPEN_PATHS])
-      .describe(
-        'Paths that need no authentication. An empty list protects all paths. With `ssh`, the default lacks `/metrics`.',
-      ),
+      .describe('Paths that need no authentication. With `ssh`, the default lacks `/metrics`.'),
     monitoring: z
       .strictObject({
         from: z
@@ -113,7 +109,7 @@ export const adminSchema = z
       .strictObject(certificateFiles)
       .optional()
       .describe(
-        'Certificate for browsers and dashboards that use `https`. It is read again when its files change. Members and `aries` need none.',
+        'Certificate for browsers and dashboards that use `https`. Changed files are reloaded. Members and `aries` need none.',
       ),
     loopback: z
       .boolean()
@@ -123,9 +119,7 @@ export const adminSchema = z
       ),
   })
   .prefault({})
-  .describe(
-    'Access to the admin API. The `aries` command authenticates with the cluster key, and has full access.',
-  )
+  .describe('Access to the admin API. The cluster key gives full access.')
 
 /** Section of `aries dev`. */
 const EXAMPLE = 'http://127.0.0.1:9001'
@@ -146,7 +140,7 @@ export const devSchema = z
       .max(20)
       .default([])
       .describe(
-        'Upstreams that `aries dev` starts if nothing listens at their address: small demo servers that echo the request. It does not start your own servers.',
+        'Addresses at which `aries dev` starts demo servers that echo requests, if nothing listens there.',
       ),
     port: port
       .default(DEV_PORT_DEFAULT)
@@ -195,7 +189,7 @@ export const poolSchema = z
     threads: integer(1, 256)
       .optional()
       .describe(
-        'Number of shared threads of a node, each of which runs many tasks on one event loop. The node also has this many exclusive threads, which run new and CPU-bound tasks one at a time. Default: one per core, and at most one per 128 MiB of memory.',
+        'Shared threads of a node, each of which runs many tasks. As many exclusive threads run new and CPU-bound tasks one at a time. Default: one per core, and at most one per 128 MiB of memory.',
       ),
     taskTimeoutMs: ms
       .default(10_000)
@@ -207,9 +201,7 @@ export const poolSchema = z
       .describe('Heap limit of one task thread, in MiB. A task that exceeds it is terminated.'),
     queueMax: integer(1)
       .default(1_000)
-      .describe(
-        'Maximum tasks that wait for a thread of their own. Further tasks get 503 at once.',
-      ),
+      .describe('Maximum tasks that wait for a thread of their own. Further tasks get 503.'),
     bodyBytesMax: quantity('B', 0)
       .optional()
       .describe(
@@ -244,20 +236,20 @@ export const hostSchema = z
     sleepersMax: integer(0)
       .default(10_000)
       .describe(
-        'Maximum sleeping workers that a node keeps, at about 3 KB each. Beyond that, the workers that have slept longest stay only in the store until their next event. Workers with WebSockets do not count.',
+        'Maximum sleeping workers that a node keeps, at about 3 KB each. Beyond that, the longest sleepers stay only in the store. Workers with WebSockets do not count.',
       ),
     queueMax: integer(1)
       .default(1_000)
-      .describe('Maximum events in the mailbox of one worker. Further events get 503 at once.'),
+      .describe('Maximum events in the mailbox of one worker. Further events get 503.'),
     bodyBytesMax: quantity('B', 0)
       .default(10_485_760)
       .describe(
-        'Maximum request body of a worker, in bytes. It is held in memory, and reading the whole body in the worker makes a second copy.',
+        'Maximum request body of a worker, in bytes. It is held in memory, and twice if the worker reads it whole.',
       ),
     messageBytesMax: quantity('B', 1)
       .default(1_048_576)
       .describe(
-        'Maximum WebSocket message, in bytes. A longer message closes the connection with code 1009; a message of more than 1,024 frames closes it with code 1008.',
+        'Maximum WebSocket message, in bytes. A longer one closes the connection with 1009, and one of over 1,024 frames with 1008.',
       ),
     sendBytesMax: quantity('B', 1, 67_108_864)
       .default(33_554_432)
@@ -278,12 +270,12 @@ export const hostSchema = z
       .boolean()
       .default(true)
       .describe(
-        'Keeps a spare host process on each node that has had a worker, so that after a crash its workers are available again at once. Costs about 45 MB of memory. `aries dev` keeps none. After an accepted trial, the next spare starts within 12 s.',
+        'Keeps a spare host process on each node that has had a worker, for a quick restart after a crash. Costs about 45 MB. `aries dev` keeps none. After an accepted trial, the next spare starts within 12 s.',
       ),
     leaseMs: ms
       .default(5_000)
       .describe(
-        'Duration of the lease of a node in the store, in milliseconds. A node that loses the store continues to serve reads for this time, and then other nodes take over its workers. If the other nodes have lost the store, too, the workers are paused until the store is back.',
+        'How long a node that loses the store still serves reads, in milliseconds. Then other nodes take over its workers. If they have lost the store, too, the workers pause until it is back.',
       ),
   })
   .prefault({})
@@ -294,7 +286,7 @@ export const callsSchema = z
     timeoutMs: ms
       .default(15_000)
       .describe(
-        'Default timeout of a call, in milliseconds. It includes the time to find the owner, for example during a failover. A call can set its own timeout.',
+        'Default timeout of a call, in milliseconds. It includes the time to find the owner.',
       ),
     perWorkerMax: integer(1)
       .default(1_000)
@@ -315,7 +307,7 @@ export const moveSchema = z
     fenceTimeoutMs: ms
       .default(500)
       .describe(
-        'Maximum time in milliseconds that a moving worker is paused. After that the move is aborted. The same limit, but at least 2 s, applies to connecting to the target node.',
+        'Maximum pause in milliseconds of a moving worker; then the move is aborted. Connecting to the target node has the same limit, but at least 2 s.',
       ),
     copyTimeoutMs: ms
       .default(60_000)
@@ -325,13 +317,11 @@ export const moveSchema = z
     turnBudgetMs: ms
       .default(2_000)
       .describe(
-        'Maximum time in milliseconds that a move waits for the running turn. After that the move is aborted. A deploy, a drain and `aries move` add `requestTimeoutMs` of the class to this time. If the `stop` method of the worker takes more than half of this time, the worker moves without the changes of `stop`.',
+        'Maximum wait in milliseconds for the running turn; then the move is aborted. A deploy, a drain and `aries move` add `requestTimeoutMs` of the class. If `stop` takes over half of this time, its changes are dropped.',
       ),
     concurrency: integer(1, 64)
       .default(8)
-      .describe(
-        'Maximum concurrent moves out of a node during a drain. A higher number does not make the drain faster.',
-      ),
+      .describe('Maximum concurrent moves out of a node during a drain. More are not faster.'),
   })
   .prefault({})
   .describe('Live moves of workers.')
@@ -341,7 +331,7 @@ export const placementSchema = z
     candidates: integer(1, 64)
       .default(3)
       .describe(
-        'Number of nodes that are compared when a worker is placed. They are drawn at random, so a small number keeps members from all choosing the same node at once.',
+        'Random nodes that are compared to place a worker. A small number keeps members from all choosing the same.',
       ),
     rebalanceIntervalMs: ms
       .default(1_000)
@@ -354,7 +344,7 @@ export const placementSchema = z
       .max(10)
       .default(0.04)
       .describe(
-        'Minimum fraction of the placement cost that a rebalancing move must save. 0.04 corresponds to a load difference of 6 % of a node, in clusters of every size. A lower value causes more moves; a higher value leaves the load less balanced.',
+        'Minimum fraction of the placement cost that a rebalancing move must save. 0.04 corresponds to a load difference of 6 % of a node. A lower value balances better, with more moves.',
       ),
   })
   .prefault({})

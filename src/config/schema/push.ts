@@ -44,12 +44,12 @@ export const pushSchema = z
     build: text
       .optional()
       .describe(
-        'A line for the shell that builds the project, such as `npm run build`. `aries push` runs it first, on its own computer, and stops if it fails. Absent: none.',
+        'A shell line that `aries push` runs first, on its own computer, such as `npm run build`. If it fails, the push stops. Absent: none.',
       ),
     before: commandLine
       .optional()
       .describe(
-        'A command that runs once for each push, on one node and in the new release, before any client meets that release, such as `prisma migrate deploy`. If it fails, the push is refused. A string runs in a shell, and a list does not. Absent: none.',
+        'Runs once for each push, on one node and in the new release, before clients meet it, such as `prisma migrate deploy`. If it fails, the push is refused. A string runs in a shell, and a list does not. Absent: none.',
       ),
     beforeTimeoutMs: ms
       .default(600_000)

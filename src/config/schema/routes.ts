@@ -86,48 +86,32 @@ const routeBase = {
     ),
   host: oneOrMore(host, 100)
     .optional()
-    .describe(
-      'Matches only requests for this host, or for one of a list. `*.example.com` matches every name below `example.com`.',
-    ),
+    .describe('Matches only these hosts. `*.example.com` matches every name below `example.com`.'),
   listener: oneOrMore(label, 100)
     .optional()
-    .describe(
-      'Matches only requests at the listeners with this `name`, or with one of a list. Absent: every listener.',
-    ),
+    .describe('Matches only at listeners with these names. Default: all.'),
   scheme: z
     .enum(['http', 'https'])
     .optional()
-    .describe(
-      'Matches only requests with this scheme. For requests from a trusted proxy, the scheme that the client used with the proxy counts.',
-    ),
+    .describe('Matches only this scheme. Behind a trusted proxy, that of the client counts.'),
   methods: z
     .array(z.string().regex(TOKEN, 'is not a valid method').overwrite(normalMethod))
     .min(1)
     .optional()
-    .describe('Matches only requests with one of these methods.'),
+    .describe('Matches only these methods.'),
   headers: z
     .record(fieldName, wantedValue)
     .optional()
     .describe(
-      'Matches only requests that have these headers with these values; `*` matches any value, and `{ regex: … }` is a regular expression.',
+      'Matches only with these headers and values. A value can be `*` for any, or `{ regex: … }`.',
     ),
-  cookies: z
-    .record(fieldName, wantedValue)
-    .optional()
-    .describe(
-      'Matches only requests that have these cookies with these values, written as in `headers`.',
-    ),
-  query: z
-    .record(text, wantedValue)
-    .optional()
-    .describe(
-      'Matches only requests that have these query parameters with these values; `*` matches any value, and `{ regex: … }` is a regular expression.',
-    ),
+  cookies: z.record(fieldName, wantedValue).optional().describe('Like `headers`, for cookies.'),
+  query: z.record(text, wantedValue).optional().describe('Like `headers`, for query parameters.'),
   public: z
     .boolean()
     .optional()
     .describe(
-      'Says that the route is meant to serve clients without the guards of other routes to the same place, and without a client certificate that another listener requires. Its own guards still apply. Absent: a configuration with such a gap is refused.',
+      'The route is meant to serve clients without the guards of other routes to the same place, and without a client certificate that another listener requires. Its own guards still apply. Absent: a configuration with such a gap is refused.',
     ),
 }
 
@@ -141,7 +125,7 @@ const rewrite = z
 
 const proxying = {
   rewrite: rewrite.describe(
-    'Path to request from the upstreams. It can contain the `:name` segments and the final `*` of the matched path, or the groups of a regular expression. Absent: the original path. `/api/*` with the rewrite `/*` strips the prefix. The query is kept.',
+    'Path for the upstreams, with the `:name`, `*` or groups of `path`. `/api/*` with `/*` strips the prefix. The query is kept. Default: the original path.',
   ),
   upstreamHost: z
     .string()
@@ -151,7 +135,7 @@ const proxying = {
     )
     .optional()
     .describe(
-      '`Host` header for the upstreams: a host, or `upstream` for the address of the upstream itself. Absent: the host that the client requested.',
+      '`Host` header for the upstreams, or `upstream` for their own address. Default: that of the client.',
     ),
   ...forwarding,
   ...optionKeys('upstreams'),
@@ -164,7 +148,7 @@ const proxying = {
     .enum(['aries', 'http-proxy'])
     .default('aries')
     .describe(
-      '`aries`: the built-in proxy engine. `http-proxy`: the http-proxy library, several times slower, for applications that depend on its exact behaviour.',
+      'The proxy engine. The library `http-proxy` is several times slower, for applications that depend on its exact behaviour.',
     ),
 }
 
@@ -179,7 +163,7 @@ export const routeSchema = z.union([
         ),
       ...forwarding,
     })
-    .describe('Runs a task on the node with the lowest cost.'),
+    .describe('Runs a task on the node where it costs least.'),
   z
     .strictObject({
       ...routeBase,
@@ -193,13 +177,11 @@ export const routeSchema = z.union([
         .refine(isWorkerKey, `must be 1 to ${KEY_BYTES_MAX} bytes of text without NUL`)
         .optional()
         .describe(
-          'Key of the worker. It can contain the `:name` segments and the final `*` of the path: `:id`, `:org/:room`. Absent: the path segment `:key`. Write `\\:` for a literal colon.',
+          'Key of the worker, with the `:name` or `*` of `path`: `:id`, `:org/:room`. Absent: the path segment `:key`. Write `\\:` for a literal colon.',
         ),
       ...forwarding,
     })
-    .describe(
-      'Sends the request to the worker with this class and key, on whichever node it runs. The first request creates the worker.',
-    ),
+    .describe('Sends the request to a worker, which the first request creates.'),
   z
     .strictObject({
       ...routeBase,
@@ -224,7 +206,7 @@ export const routeSchema = z.union([
         .string()
         .regex(REDIRECT, 'must be a path, or an http or https URL with a literal host')
         .describe(
-          'Target of the redirect: a path or a URL. It can contain the `:name` segments and the final `*` of the path, or the groups of a regular expression. The query is kept. `https://{host}/*` redirects to the requested host; the route must then set `host` or `anyHost`.',
+          'A path or URL, with the `:name`, `*` or groups of `path`. The query is kept. `https://{host}/*` redirects to the requested host; the route must then set `host` or `anyHost`.',
         ),
       anyHost: z
         .boolean()
@@ -235,9 +217,7 @@ export const routeSchema = z.union([
       status: z
         .union([z.literal(301), z.literal(302), z.literal(303), z.literal(307), z.literal(308)])
         .default(308)
-        .describe(
-          'Status of the response. 307 and 308 preserve the method; clients may cache 301 and 308.',
-        ),
+        .describe('The statuses 307 and 308 preserve the method; clients may cache 301 and 308.'),
     })
     .describe('Redirects the client.'),
   z

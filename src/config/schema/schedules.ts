@@ -8,13 +8,11 @@ import { id, oneOrMore, quantity } from './values.ts'
 const timeKeys = {
   everyMs: quantity('ms', 1_000, 1e12)
     .optional()
-    .describe('Interval in milliseconds, at least a second. Required unless `cron` is set.'),
+    .describe('Interval, in milliseconds. Required unless `cron` is set.'),
   cron: z
     .string()
     .optional()
-    .describe(
-      'Cron expression with five fields: minute, hour, day of the month, month, day of the week. For example `30 3 * * MON`.',
-    ),
+    .describe('Minute, hour, day of the month, month, and day of the week: `30 3 * * MON`.'),
   timeZone: z
     .string()
     .optional()
@@ -41,12 +39,10 @@ const commandScheduleSchema = z
       'The program. A string runs in a shell, and a list does not. It runs in the top folder of the current release.',
     ),
     ...timeKeys,
-    env: commandSchema.shape.env.describe(
-      'Further variables of the program. Absent: it has the variables of commands.',
-    ),
+    env: commandSchema.shape.env.describe('Variables beyond those of commands.'),
     pin: oneOrMore(id, 1_000)
       .optional()
-      .describe('The only nodes that run the program: one id, or a list. Default: all.'),
+      .describe('Ids of the only nodes that run the program. Default: all.'),
     timeoutMs: quantity('ms', 1_000, 2 ** 31 - 1)
       .optional()
       .describe(
@@ -66,7 +62,7 @@ export const schedulesSchema = z
   .record(z.string().min(1).max(100), scheduleSchema)
   .default({})
   .describe(
-    'Commands that run at set times (docs/reference/runs.md), and alarms that Aries sets for workers, even if they have never had a request (docs/reference/worker.md). The key is the name of the schedule, which `alarm` receives. Changes take effect at once, and `aries schedules` shows the next times.',
+    'Commands that run at set times (docs/reference/runs.md), and alarms for workers, which need no first request (docs/reference/worker.md). Each has a name, which `alarm` receives. Changes take effect at once.',
   )
 
 export interface Schedule {

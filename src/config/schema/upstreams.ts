@@ -15,24 +15,18 @@ const url = z
 const entrySchema = z.strictObject({
   url: z
     .union([url, z.array(url).min(1)])
-    .describe(
-      'An upstream, or a list of upstreams; each request goes to the one with the lowest cost.',
-    ),
+    .describe('One upstream, or several that share these settings.'),
   tls: upstreamTls
     .optional()
-    .describe(
-      'TLS options for `https://` and `h2://`. Files that change are reloaded. Default: each key has its own default.',
-    ),
-  health: ownHealthSchema
-    .optional()
-    .describe('Overrides settings of the check for these servers, such as its `port`.'),
+    .describe('TLS options for `https://` and `h2://`. Changed files are reloaded.'),
+  health: ownHealthSchema.optional().describe('Overrides the check for these servers.'),
   weight: weight.describe(
-    'Relative share of requests or TCP connections; 0: none. Default: 1 when another entry has a weight. When no entry has a weight, each request goes to the upstream that is expected to respond first, and each connection to the upstream with the fewest connections.',
+    'Relative share of requests or TCP connections; 0: none. Default: 1 when another entry has a weight. Without any weights, requests go by expected response time, and connections by their number.',
   ),
   priority: integer(0, 15)
     .default(0)
     .describe(
-      'Upstreams with priority 0 are used first. Higher numbers are backups: they get some requests when fewer than 72% of the preferred upstreams are healthy, and all requests when none is.',
+      'Upstreams above 0 are backups: they get some requests when fewer than 72% of the preferred upstreams are healthy, and all requests when none is.',
     ),
   backup: z
     .boolean()
@@ -43,26 +37,24 @@ const entrySchema = z.strictObject({
   drain: z
     .boolean()
     .default(false)
-    .describe(
-      'Drains the upstream: it receives no new clients, and clients that a cookie binds to it stay.',
-    ),
+    .describe('Sends the upstream no new clients. Those that a cookie binds to it stay.'),
   capacity: integer(1, 1_000_000)
     .optional()
     .describe(
-      'Maximum requests in flight, or TCP connections, at each server of the entry, from all shards and routes of a front. Further requests wait at the front, and the oldest gets the next free slot. Larger servers get larger shares. A response counts until it ends, and a WebSocket only during its handshake. If several routes share an upstream, the lowest capacity applies. Default: no limit.',
+      'Maximum requests in flight, or TCP connections, at each server of the entry, from all shards and routes of a front. Further requests wait at the front, in order. Larger servers get larger shares. A response counts until it ends, and a WebSocket only during its handshake. If several routes share an upstream, the lowest capacity applies. Default: no limit.',
     ),
   inFlightMax: integer(1, 1_000_000)
     .optional()
     .describe(
-      'Maximum requests in flight from one shard to each upstream; at this number the upstream is full. Default: `balance.inFlightMax`. The limit counts requests of all routes. If several routes share an upstream, the lowest of their limits applies. The same is true of `tunnelsMax` and `connectionsMax`.',
+      'Overrides `balance.inFlightMax`. Routes that share an upstream count together, and their lowest limit applies, as with `tunnelsMax` and `connectionsMax`.',
     ),
   tunnelsMax: integer(1, 1_000_000)
     .optional()
     .describe(
-      'Maximum WebSockets from one shard to each upstream. When all upstreams are at the limit, a new WebSocket gets 503 at once. Absent: limited only by `front.connectionsMax`.',
+      'Maximum WebSockets from one shard to each upstream. When all are full, a new one gets 503. Absent: limited only by `front.connectionsMax`.',
     ),
   sendProxyProtocol: proxyVersion.describe(
-    'Sends the client address to the upstream in a PROXY header of this version, before TLS. Each upstream connection then serves one client connection and closes with it. Absent: no header.',
+    'Sends the client address in a PROXY header, before TLS. Each upstream connection then serves one client connection. Default: none.',
   ),
   connectionsMax: integer(1, 65_535)
     .optional()
@@ -77,7 +69,7 @@ export const backendKeys = {
     .array(z.union([url, entrySchema]))
     .min(1)
     .describe(
-      'The servers. A request goes to the healthy server that is expected to respond first (`balance`), and a TCP connection to the server with the fewest connections. An entry is a URL, or an object with the keys below.',
+      'The servers, as URLs or objects. A request goes to the healthy one that is expected to respond first (`balance`), and a TCP connection to the one with the fewest connections.',
     ),
   health: ownHealthSchema
     .optional()
@@ -96,11 +88,11 @@ export const backendKeys = {
     .boolean()
     .optional()
     .describe(
-      'Sends all clients to one server: the first of the list that is healthy and not drained. Absent: `false`.',
+      'Sends all clients to the first server that is healthy and not drained. Absent: `false`.',
     ),
   panicBelow: fraction.optional().describe('Overrides `balance.panicBelow`. Default for TCP: 0.'),
   sendProxyProtocol: proxyVersion.describe(
-    'Sends the client address to the servers in a PROXY header of this version. Absent: as set in each entry of `upstreams`.',
+    'Sends the client address in a PROXY header. Default: as in each entry of `upstreams`.',
   ),
 }
 
@@ -157,7 +149,5 @@ export const tcpBackendKeys = {
       by: z.enum(['address']).describe('Hashes the address of the client; for IPv6, its /64.'),
     })
     .optional()
-    .describe(
-      'Sends the connections of a client to the same server. Absent: each goes to the server with the fewest connections.',
-    ),
+    .describe('Sends all connections of a client to one server. Default: off.'),
 }

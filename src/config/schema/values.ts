@@ -141,22 +141,14 @@ export const trustable = z.string().refine((text) => text === UNIX_PEER || isSub
 
 /** How the front verifies a server, and authenticates to it. */
 export const upstreamTls = z.strictObject({
-  ca: text
-    .optional()
-    .describe(
-      'File of the certificate authorities (PEM) that are trusted. Absent: the authorities that Node.js trusts.',
-    ),
+  ca: text.optional().describe('File of the trusted authorities (PEM). Default: those of Node.js.'),
   serverName: z
     .string()
     .min(1)
     .max(253)
     .optional()
-    .describe(
-      'Server name to request (SNI) and to verify in the certificate. Absent: the host of the URL.',
-    ),
-  cert: text
-    .optional()
-    .describe('Client certificate file with its chain (PEM). Absent: no client certificate.'),
+    .describe('Server name to request (SNI) and verify. Absent: the host of the URL.'),
+  cert: text.optional().describe('Client certificate file with its chain (PEM). Default: none.'),
   key: text.optional().describe('Private key file of the client certificate (PEM).'),
   verify: z
     .boolean()

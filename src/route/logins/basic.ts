@@ -26,13 +26,11 @@ export function basicSchema(values: Values) {
         )
         .refine((users) => Object.keys(users).length > 0, 'needs a user')
         .optional()
-        .describe(
-          'Names of the users, and the hashes of their passwords from `aries hash-password` or `htpasswd -B`.',
-        ),
+        .describe('User names, with password hashes from `aries hash-password` or `htpasswd -B`.'),
       file: text
         .optional()
         .describe(
-          'File with further users, relative to this file, as `htpasswd -B` writes it. Every member needs this file, and reloads it when it changes.',
+          'File with further users, relative to this file, as `htpasswd -B` writes it. Every member needs it, and reloads it when it changes.',
         ),
       realm: z
         .string()
@@ -41,7 +39,7 @@ export function basicSchema(values: Values) {
         .describe('Text that browsers may show when they ask for the password.'),
       userHeader: passedName
         .optional()
-        .describe('Request header that tells the target the name of the user, such as `X-User`.'),
+        .describe('Request header that tells the target the user name.'),
     })
     .refine(({ users, file }) => (users ?? file) !== undefined, 'needs `users` or `file`')
 }

@@ -10,15 +10,13 @@ export function forwardSchema(values: Values) {
   const { passedName, timeout, urlSchema } = loginValues(values)
   return z.strictObject({
     url: urlSchema.describe(
-      'URL that is asked about each request. It gets a GET with the headers of the client, and with `X-Forwarded-Method`, `-Proto`, `-Host`, `-Uri` and `-For`. With a status from 200 to 299 the request passes. Any other response goes to the client.',
+      'Gets a GET with the headers of the client, and with `X-Forwarded-Method`, `-Proto`, `-Host`, `-Uri` and `-For`. With 2xx, the request passes. Any other response goes to the client.',
     ),
     headers: z
       .array(passedName)
       .max(100)
       .default([])
-      .describe(
-        'Headers of the response of the auth service that are passed on to the target, such as `Remote-User`.',
-      ),
+      .describe('Response headers of the service that are passed on to the target.'),
     timeoutMs: timeout.describe('Maximum time for the auth service to respond.'),
   })
 }

@@ -29,7 +29,7 @@ export function jwtSchema(values: Values) {
 
   const provider = z.strictObject({
     jwks: urlSchema.describe(
-      'URL of the public keys of the issuer (a JSON Web Key Set). They are loaded at the first request, and again when they are 10 minutes old.',
+      'URL of the JSON Web Key Set of the issuer. It is loaded at the first request, and again after 10 minutes.',
     ),
     plainHttp: z
       .boolean()
@@ -37,18 +37,14 @@ export function jwtSchema(values: Values) {
       .describe(
         'Allows a `jwks` with `http://` on another machine. Whoever can change that traffic can then forge tokens.',
       ),
-    issuer: oneOf.describe(
-      'The `iss` that tokens must have, or a list of allowed values. Required unless `anyIssuer` is set.',
-    ),
+    issuer: oneOf.describe('Allowed values of `iss`. Required unless `anyIssuer` is set.'),
     anyIssuer: z
       .boolean()
       .optional()
       .describe(
         'Accepts tokens with any `iss`, or with none. Providers such as Microsoft Entra sign the tokens of all tenants with the same keys.',
       ),
-    audience: oneOf.describe(
-      'The `aud` that tokens must have, or a list of allowed values. Required unless `anyAudience` is set.',
-    ),
+    audience: oneOf.describe('Allowed values of `aud`. Required unless `anyAudience` is set.'),
     anyAudience: z
       .boolean()
       .optional()
@@ -71,9 +67,7 @@ export function jwtSchema(values: Values) {
     headers: z
       .record(passedName, text)
       .default({})
-      .describe(
-        'Request headers to send to the target, each with the name of the claim that gives its value.',
-      ),
+      .describe('Request headers for the target, each with the claim that gives its value.'),
     timeoutMs: timeout.describe('Maximum time to load the keys.'),
   })
 

@@ -39,13 +39,13 @@ const schema = (values: Values) => {
       .max(ADDRESSES_MAX)
       .optional()
       .describe(
-        'Addresses and subnets of the clients that may use the route (IPv4 and IPv6); `unix`: every client on a Unix socket. All others get 403. Behind a proxy in `front.trustedProxies`, the client address that the proxy reports is checked. Default: all.',
+        'Addresses and subnets (IPv4, IPv6) that may use the route; `unix`: clients on a Unix socket. Others get 403. Behind `front.trustedProxies`, the reported address counts. Default: all.',
       ),
     allowForwarded: z
       .boolean()
       .optional()
       .describe(
-        'Lets a proxy whose private or loopback address is in `allow` bring in all its clients. Absent: a request that such a proxy has forwarded gets 403, unless the proxy is in `front.trustedProxies` and reports an allowed client.',
+        'Lets a proxy whose private or loopback address is in `allow` bring in all its clients. Default: what it forwards gets 403, unless it is in `front.trustedProxies` and reports an allowed client.',
       ),
     deny: z
       .array(trustable)

@@ -14,7 +14,7 @@ const schema = ({ z, quantity }: Values) => ({
     .strictObject({
       bytesMin: quantity('B', 0)
         .default(1_024)
-        .describe('Responses with a known length below this size are not compressed.'),
+        .describe('Responses known to be below this size in bytes are not compressed.'),
     })
     .describe(
       'Compresses text for clients that accept it, with zstd, Brotli or gzip. `{}` uses the defaults. Not compressed: what the target has compressed, event streams, parts of files, and responses with `Cache-Control: no-transform`.',

@@ -8,17 +8,14 @@ const schema = ({ z, fieldName }: Values) => ({
     .record(
       fieldName,
       z.strictObject({
-        secure: z.boolean().optional().describe('Adds or removes `Secure`. Absent: unchanged.'),
-        httpOnly: z.boolean().optional().describe('Adds or removes `HttpOnly`. Absent: unchanged.'),
-        sameSite: z
-          .enum(['strict', 'lax', 'none'])
-          .optional()
-          .describe('Sets `SameSite`. Absent: unchanged.'),
+        secure: z.boolean().optional().describe('Adds or removes `Secure`.'),
+        httpOnly: z.boolean().optional().describe('Adds or removes `HttpOnly`.'),
+        sameSite: z.enum(['strict', 'lax', 'none']).optional().describe('Sets `SameSite`.'),
       }),
     )
     .optional()
     .describe(
-      "Attributes for the cookies that the target sets, by their name: `session: { secure: true }`. `'*'` stands for all other cookies. Other attributes are left unchanged.",
+      "Attributes for the cookies of the target, by name. `'*'` stands for all other cookies. Other attributes stay.",
     ),
 })
 

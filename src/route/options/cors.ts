@@ -35,7 +35,7 @@ const schema = ({ z, fieldName, quantity }: Values) => ({
         .min(1)
         .max(1_000)
         .describe(
-          'Origins whose pages may read the responses, such as `https://app.example`. `https://*.example` allows every name below `example`; `*` allows all.',
+          'Origins whose pages may read the responses. `https://*.example` allows every name below `example`; `*` allows all.',
         ),
       methods: z
         .array(z.string().regex(TOKEN, 'is not a valid method').toUpperCase())
@@ -52,7 +52,7 @@ const schema = ({ z, fieldName, quantity }: Values) => ({
         .array(fieldName)
         .max(100)
         .default([])
-        .describe('Response headers that the pages may read, in addition to the common ones.'),
+        .describe('Further response headers that the pages may read.'),
       credentials: z
         .boolean()
         .default(false)
@@ -61,7 +61,7 @@ const schema = ({ z, fieldName, quantity }: Values) => ({
         ),
       maxAgeMs: quantity('ms', 0, 86_400_000)
         .default(600_000)
-        .describe('How long browsers may remember the response to a preflight request.'),
+        .describe('How long browsers may cache a preflight response.'),
     })
     .refine(({ origins, credentials }) => !credentials || !origins.includes(ANY_ORIGIN), {
       path: ['credentials'],
@@ -69,7 +69,7 @@ const schema = ({ z, fieldName, quantity }: Values) => ({
         'cannot be used with the origin `*`: every web page could act as the user; list the allowed origins',
     })
     .describe(
-      'Allows web pages of other origins to use the route (CORS). The front answers preflight requests itself, and replaces the `Access-Control-…` headers of the target.',
+      'Lets pages of other origins use the route. The front answers preflight requests, and replaces the `Access-Control-…` headers of the target.',
     )
     .optional(),
 })

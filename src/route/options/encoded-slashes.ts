@@ -12,7 +12,7 @@ export const encodedSlashes = routeOption({
       .enum(['keep', 'refuse'])
       .optional()
       .describe(
-        'Handling of `%2F` and `%5C` in the path. `keep` (default): forwards them unchanged. `refuse`: answers 400. Use `refuse` if the upstream decodes them as slashes, because clients could then use them to bypass an earlier route with a `:name`.',
+        'Handling of `%2F` and `%5C` in the path. Default: `keep`. `refuse` answers 400; use it if the upstream decodes them as slashes, or clients could bypass an earlier route with a `:name`.',
       ),
   }),
   step: ({ encodedSlashes }) => (encodedSlashes === 'refuse' ? { admit } : undefined),

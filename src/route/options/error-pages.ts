@@ -28,7 +28,7 @@ export const errorPages = routeOption({
       .boolean()
       .optional()
       .describe(
-        '`false`: `errorPages` only replace the errors of Aries, such as that no upstream can be reached, and an application keeps its own pages. Default: `true`.',
+        '`false`: `errorPages` only replace the errors of Aries, and an application keeps its own pages. Default: `true`.',
       ),
   }),
   check({ errorPages, interceptErrors }, problems) {

@@ -14,9 +14,7 @@ export const grpcWeb = routeOption({
     grpcWeb: z
       .boolean()
       .optional()
-      .describe(
-        'Translates gRPC-Web of browsers to gRPC, for `h2://` and `h2c://` upstreams that only speak gRPC. Absent: `false`.',
-      ),
+      .describe('Translates gRPC-Web to gRPC for `h2://` and `h2c://` upstreams. Absent: `false`.'),
   }),
   check({ grpcWeb }, problems) {
     if (grpcWeb) problems.checkUpstreams(/^h2c?:/, 'must be `h2://…` or `h2c://…` with `grpcWeb`')

@@ -16,12 +16,10 @@ const schema = ({ z, ms }: Values) => ({
         .min(0.5)
         .max(0.999)
         .default(0.95)
-        .describe(
-          'A response is late when it takes longer than this quantile of recent response times.',
-        ),
+        .describe('A response is late after this quantile of recent response times.'),
     })
     .describe(
-      'Sends a GET or HEAD request without a body to a second upstream when the first response is late, and uses the response that arrives first. Limited by the retry budget (`balance.retryRatio`).',
+      'Sends a late GET or HEAD without a body to a second upstream, within `balance.retryRatio`. The first response wins.',
     )
     .optional(),
 })

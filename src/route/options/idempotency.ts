@@ -15,7 +15,7 @@ export const idempotency = routeOption({
           .array(z.string().regex(SOURCE, 'must be `cookie:<name>` or `header:<name>`'))
           .min(1)
           .describe(
-            'What identifies a sender, each as `cookie:<name>` or `header:<name>`. A repeated request gets the stored reply only if these values are the same, so name only values that other users cannot send. A request without any of them is identified by all its credentials.',
+            'What identifies a sender, each as `cookie:<name>` or `header:<name>`. Whoever sends the same values gets the stored reply, so name only values that other users cannot send. A request without any of them is identified by all its credentials.',
           ),
       })
       .optional()

@@ -6,7 +6,7 @@ export const latencyTarget = routeOption({
     latencyTargetMs: ms
       .optional()
       .describe(
-        'The time within which the head of a response should arrive. Under overload, the front sends its upstreams, task or workers as many requests as they finish in this time, and refuses the rest with 503, the heaviest clients first. Absent: requests wait until a queue is full.',
+        'The time within which the head of a response should arrive. Under overload, the front sends the targets what they finish in this time, and refuses the rest with 503, the heaviest clients first. Absent: requests wait until a queue is full.',
       ),
   }),
   check({ latencyTargetMs }, problems) {

@@ -11,17 +11,13 @@ export const limits = routeOption({
       .strictObject({
         headBytesMax: quantity('B', 64, 1_048_576)
           .optional()
-          .describe(
-            'Maximum request head, in bytes; it can only lower the limit of the front. Default: `front.headBytesMax`.',
-          ),
+          .describe('Lowers `front.headBytesMax`, in bytes.'),
         uriBytesMax: quantity('B', 1, 65_536)
           .optional()
-          .describe(
-            'Maximum length of path and query, in bytes; it can only lower the limit of the front. Default: `front.uriBytesMax`.',
-          ),
+          .describe('Lowers `front.uriBytesMax`, in bytes.'),
         bodyBytesMax: quantity('B', 0)
           .optional()
-          .describe('Maximum request body, in bytes. Default: `front.bodyBytesMax`.'),
+          .describe('Overrides `front.bodyBytesMax`, in bytes.'),
         bodyIdleTimeoutMs: ms.optional().describe('Overrides `front.bodyIdleTimeoutMs`.'),
         streamIdleTimeoutMs: msOrNone.optional().describe('Overrides `front.streamIdleTimeoutMs`.'),
         connectTimeoutMs: ms.optional().describe('Overrides `front.connectTimeoutMs`.'),

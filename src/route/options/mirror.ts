@@ -12,14 +12,16 @@ const schema = ({ z, fraction, integer }: Values) => ({
         .array(z.string().describe('`http://host:port`.'))
         .min(1)
         .max(64)
-        .describe('The servers that receive the copies, in turn. They are not health-checked.'),
-      part: fraction.default(1).describe('Fraction of requests that are copied.'),
+        .describe(
+          'The servers that receive the mirrored requests, in turn. They are not health-checked.',
+        ),
+      part: fraction.default(1).describe('Fraction of requests that are mirrored.'),
       inFlightMax: integer(1, 10_000)
         .default(100)
-        .describe('Maximum copies in flight per shard. Further copies are dropped.'),
+        .describe('Maximum mirrored requests in flight per shard. Further ones are dropped.'),
     })
     .describe(
-      'Sends a copy of each request to other servers and ignores their responses, for example to test a new version with real traffic. Upgrades, and requests with bodies larger than `front.replayBytesMax`, are not copied.',
+      'Also sends each request to other servers, and ignores their responses. Upgrades, and bodies above `front.replayBytesMax`, are not mirrored.',
     )
     .optional(),
 })

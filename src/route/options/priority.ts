@@ -8,7 +8,7 @@ export const priority = routeOption({
       .enum(PRIORITIES)
       .optional()
       .describe(
-        'Default: `normal`. When all targets are full, queued requests of higher priority are served first. Among routes with `latencyTargetMs` that share servers, routes of higher priority are refused last. When a shard is overloaded (`front.shedLagMs`), requests of lower priority are rejected first; requests of `high` priority are never rejected.',
+        'Default: `normal`. Higher priorities leave the queue first, and are refused last among routes with `latencyTargetMs` that share servers. An overloaded shard (`front.shedLagMs`) rejects lower priorities first, and never `high`.',
       ),
   }),
   step: ({ priority }) => priority && { terms: { priority } },

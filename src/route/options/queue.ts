@@ -9,7 +9,7 @@ export const queue = routeOption({
         timeoutMs: ms.optional().describe('Overrides `balance.queueTimeoutMs`.'),
       })
       .describe(
-        'Queue of the requests or TCP connections that wait while every upstream is full. Default: the limits of `balance`.',
+        'Where requests or TCP connections wait while every upstream is full. Default: the limits of `balance`.',
       )
       .optional(),
   }),

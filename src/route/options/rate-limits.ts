@@ -25,7 +25,7 @@ const schema = ({ z, integer, ms }: Values) => ({
           )
           .default('address')
           .describe(
-            'Requests that share a limit: `address` (the same client address; for IPv6 the same /64), `route` (all requests of the route), or the same `path`, `host`, `header:<name>`, `cookie:<name>` or `query:<name>`. Requests without the value share one limit. A limit by a header that `auth` of the route sets applies after authentication; all other limits apply before.',
+            'Requests share a limit if they have the same client `address` (for IPv6, /64), `route`, `path`, `host`, `header:<name>`, `cookie:<name>` or `query:<name>`. Requests without the value share one limit. Limits apply before authentication, except those by a header that `auth` sets.',
           ),
         requests: integer(1, 1_000_000).describe('Requests allowed per window.'),
         windowMs: ms.default(1_000).describe('Length of the window in milliseconds.'),

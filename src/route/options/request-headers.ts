@@ -24,7 +24,7 @@ export const requestHeaders = routeOption({
   schema: (values) => ({
     requestHeaders: editSchema(values, isOwn, REMEDY)
       .optional()
-      .describe('Changes to the request headers before the request is forwarded.'),
+      .describe('Changes the headers of forwarded requests.'),
   }),
   check: ({ requestHeaders }, problems) => checkEdits('requestHeaders', requestHeaders, problems),
   step: ({ requestHeaders }) => requestHeaders && editStep(requestHeaders),

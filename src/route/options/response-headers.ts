@@ -20,7 +20,7 @@ export const responseHeaders = routeOption({
     responseHeaders: editSchema(values, isOwn)
       .optional()
       .describe(
-        'Changes to the headers of every response, including errors, redirects and refusals of the front. Headers that let caches keep a response, such as `Cache-Control: max-age=3600`, are only set when it is successful (2xx, 304).',
+        'Changes the headers of every response, also those that the front makes. Headers that allow caching are only set for 2xx and 304.',
       ),
   }),
   check: ({ responseHeaders }, problems) =>

@@ -13,16 +13,16 @@ export const retry = routeOption({
           .max(100)
           .optional()
           .describe(
-            'Response statuses (429, or 500 to 599) that are retried on another upstream, if the request is safe to repeat. Default: 502, 503 and 504, but none with session affinity by hash or by header, because other upstreams would not know the session.',
+            'Statuses (429, or 500 to 599) that are retried. Default: 502, 503 and 504, but none with `sticky` by hash or header, since other upstreams lack the session.',
           ),
         statusRetriesMax: integer(1, 31)
           .optional()
           .describe(
-            'Maximum retries of a request because of `statuses`, each on another upstream. Default: 1, so that a request which breaks servers does not reach them all.',
+            'Maximum retries because of `statuses`. Default: 1, so that a request which breaks servers does not reach them all.',
           ),
       })
       .describe(
-        'Retries of failed requests. A retry always goes to another upstream, only if the request is safe to repeat, and only within the retry budget (`balance.retryRatio`). Default: retries are on.',
+        'A failed request that is safe to repeat goes to another upstream, within `balance.retryRatio`. Default: on.',
       )
       .optional(),
   }),

@@ -13,7 +13,7 @@ const schema = ({ z, fieldName, quantity }: Values) => {
     .min(16)
     .optional()
     .describe(
-      'Secret with which the front hides the upstream in the cookie or session id (HMAC). Without a secret, a client can test guesses of the URL of an upstream. Must be the same on every front.',
+      'Hides the upstream in the cookie or session id (HMAC), so that clients cannot test guesses of its URL. All fronts need the same.',
     )
 
   const kinds = z.union([
@@ -47,23 +47,19 @@ const schema = ({ z, fieldName, quantity }: Values) => {
           .boolean()
           .optional()
           .describe(
-            'Whether clients leave a backup when the servers that it stands in for are healthy again. That includes a server with a higher `priority` number, and a backup in SRV records. Absent: they leave.',
+            'Whether clients leave a backup, also one by `priority` or SRV records, when the preferred servers are healthy again. Absent: they leave.',
           ),
         secret,
       })
-      .describe(
-        'Session affinity by cookie: a client stays with the upstream that answered its first request, while that upstream is healthy.',
-      ),
+      .describe('A cookie keeps a client with its first upstream, while that is healthy.'),
     z
       .strictObject({
         header: fieldName.describe(
-          'Response header in which the upstream names a session, for example `mcp-session-id`. The front appends a mark of the upstream to the session id, and removes the mark from later requests.',
+          'Response header in which the upstream names a session, for example `mcp-session-id`. The front appends a mark to the id, and removes it from requests.',
         ),
         secret,
       })
-      .describe(
-        'Session affinity by a session id that the upstream sends in a header: requests with that id go to the same upstream.',
-      ),
+      .describe('Requests with a session id go to the upstream that has issued it.'),
     z
       .strictObject({
         by: z
@@ -81,11 +77,11 @@ const schema = ({ z, fieldName, quantity }: Values) => {
           .max(100)
           .optional()
           .describe(
-            'If an upstream has this many times the mean number of requests in flight, new requests go to the next upstream in hash order instead. For WebSockets, open WebSockets are counted instead. Absent: no upstream is skipped.',
+            'An upstream with this many times the mean requests in flight, or open WebSockets, is skipped for the next in hash order. Default: none is skipped.',
           ),
       })
       .describe(
-        'Session affinity by hash: requests with the same value go to the same upstream. When an upstream fails, only its own requests move to others (rendezvous hashing).',
+        'Requests with the same value go to the same upstream. When one fails, only its requests move (rendezvous hashing).',
       ),
   ])
   return { sticky: kinds.optional().describe('Session affinity. Absent: none.') }
