@@ -41,7 +41,8 @@ const LOGINS = {
   ),
 }
 const RETRY_INTERVAL = 'SHOW wal_retrieve_retry_interval'
-const REFUSED = /authentication failed|no pg_hba\.conf entry|role "aries_watcher" does not exist/
+const REFUSED =
+  /authentication failed|no pg_hba\.conf entry|pg_hba\.conf rejects|role "aries_watcher" does not exist/
 /** The source of pg_auto_failover contains this password. */
 const PUBLISHED = 'password=pgautofailover_monitor'
 

@@ -76,8 +76,13 @@ END
 
 # The first rule that matches counts, and pg_autoctl only appends rules.
 require_passwords() {
-  local own_socket='local all postgres peer'
-  sed -i -E -e "1i $own_socket" -e "/^$own_socket\$/d" \
+  local rule first=()
+  # The default rules would let each account of this machine into all databases, with the public password of the health check.
+  for rule in 'local all postgres peer' 'local all pgautofailover_monitor reject' \
+    'host all pgautofailover_monitor '{127.0.0.1/32,::1/128}' reject'; do
+    first+=(-e "1i $rule")
+  done
+  sed -i -E "${first[@]}" -e '/^(local all postgres peer|[a-z]+ all pgautofailover_monitor .*reject)$/d' \
     -e 's/^([^#]*[[:space:]])trust([[:space:]]*(#.*)?)$/\1scram-sha-256\2/' \
     -e 's/^hostssl all ("pgautofailover_monitor")/hostssl postgres \1/' "$PGDATA/pg_hba.conf"
 }

@@ -45,12 +45,15 @@ export default async (t: Test, lab: Lab): Promise<void> => {
     await isWhole(lab, c)
     t.match(await setUp(t, lab), 'nothing to do')
 
-    const login = `PGCONNECT_TIMEOUT=2 PGPASSWORD=pgautofailover_monitor psql -h ${a.address} -p 7332 -U pgautofailover_monitor postgres -c SELECT`
+    const login = `runuser -u guest -- env -C / PGCONNECT_TIMEOUT=2 PGPASSWORD=pgautofailover_monitor psql -p 7332 -U pgautofailover_monitor postgres -c SELECT`
     t.match(
-      await c.try(`runuser -u guest -- env -C / ${login}`),
+      await c.try(`${login} -h ${a.address}`),
       { stderr: 'timeout' },
       'the public login is closed',
     )
+    for (const server of [a, b])
+      for (const host of ['/run/postgresql', '127.0.0.1'])
+        t.match(await server.try(`${login} -h ${host}`), { stderr: 'rejects' }, `also at ${host}`)
 
     await laptop.useLaterBuild()
     await failsNoRequest(t, 'an upgrade', a.address, () => setUp(t, lab))
