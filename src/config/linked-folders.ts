@@ -79,6 +79,12 @@ export function placeOfBefore({
   return pinned && { owner: pinned.owner, nodes: pinned.nodes!, isRequired }
 }
 
+/** Where a run without a `pin` finds the data of the linked folders. Undefined: anywhere. Pure. */
+export function nodesOfData(config: Pick<Config, 'commands' | 'classes' | 'push'>) {
+  const place = placeOfBefore(config)
+  return place?.isRequired ? place.nodes : undefined
+}
+
 /** Gives each command without a `lifecycle` its default, and reports the folders that its copies would not share. */
 export function withLinkedFolders(
   document: ConfigDocument,

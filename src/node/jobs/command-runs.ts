@@ -6,6 +6,7 @@ import { limitError } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
 import { sleep, type World } from '../../base/world.ts'
 import { projectFolderOf } from '../../config/find.ts'
+import { nodesOfData } from '../../config/linked-folders.ts'
 import { listOf } from '../../config/routes.ts'
 import { ruleOf, scheduledCommands } from '../../config/schedules.ts'
 import type { CommandSchedule } from '../../config/schema/schedules.ts'
@@ -112,7 +113,8 @@ export class CommandRuns {
   /** Has the cheapest node start the run. */
   async submit(wanted: { command: CommandSpec } | { schedule: string }): Promise<JobInfo> {
     const { peers, table, world } = this.#deps
-    const pin = 'command' in wanted ? wanted.command.node : this.#scheduleOf(wanted.schedule).pin
+    const own = 'command' in wanted ? wanted.command.node : this.#scheduleOf(wanted.schedule).pin
+    const pin = own ?? nodesOfData(this.acceptedConfig() ?? this.#init.currentConfig())
     const nodes = this.#ranked(pin)
     if (nodes.length === 0) {
       const known = this.#ranked(undefined).toSorted().join(', ')
@@ -200,7 +202,7 @@ export class CommandRuns {
   }
 
   /** The live nodes within `pin`: the cheapest first, and last those that should get no work. */
-  #ranked(pin: CommandSchedule['pin']): string[] {
+  #ranked(pin: string | readonly string[] | undefined): string[] {
     const { placer, membership, world } = this.#deps
     const candidates = placer.candidates()
     const { costs } = choose(candidates, DEMAND, {
@@ -220,7 +222,7 @@ export class CommandRuns {
     if (!config) return undefined
     const commands = Array.from(scheduledCommands(config), ([name, entry]) => {
       const waitMs = (): number | undefined => {
-        const rank = this.#ranked(entry.pin).indexOf(this.#init.node)
+        const rank = this.#ranked(entry.pin ?? nodesOfData(config)).indexOf(this.#init.node)
         return rank === -1 || this.#refusal() ? undefined : TURN_MS * Math.min(rank, CHEAPER_MAX)
       }
       const run = (entered: ScheduledRun) => this.#runScheduled(entered, name, entry, config)

@@ -47,8 +47,9 @@ await Promise.all([
 const at = (name: string): string => join(fleet.root, name)
 const YEARLY = '0 0 1 1 *'
 
-function configure(schedules: object = {}): void {
+function configure(schedules: object = {}, more: object = {}): void {
   const settings = {
+    ...more,
     gossip: { preset: 'lan' },
     host: { spare: false, leaseMs: '5s' },
     jobs: { keep: 16 },
@@ -201,6 +202,23 @@ await t.test('a frequent schedule does not displace the output of a rare one', a
   writeFileSync(at('ticks'), '')
   await until('many have run', () => readFileSync(at('ticks')).length > 20, WAIT_MS)
   t.match(await fleet.aries('logs', id), { code: 0, stdout: /the reason/ })
+})
+
+await t.test('runs go to the machine that has the data of the linked folders', async (t) => {
+  const command = `echo $ARIES_NODE >> ${at('nodes')}`
+  configure(
+    { report: { command, everyMs: '1s' } },
+    {
+      push: { linkedFolders: ['uploads'] },
+      commands: { mailer: { command: 'sleep 600', pin: 'n2' } },
+    },
+  )
+  await fleet.push()
+  writeFileSync(at('nodes'), '')
+  await shell(`for i in 1 2 3 4; do aries run -- '${command}'; done`)
+  const nodes = (): string[] => readFileSync(at('nodes'), 'utf8').trim().split('\n')
+  await until('many have run', () => nodes().length >= 10, WAIT_MS)
+  t.same([...new Set(nodes())], ['n2'])
 })
 
 await t.test('a run is lost when only its node is cut off from the store', async (t) => {
