@@ -1,7 +1,9 @@
 /** What works on one machine, and would break on several. Pure. */
-import { judgeLinkedFolders } from './linked-folders.ts'
+import { judgeLinkedFolders, nodesOfData } from './linked-folders.ts'
+import { scheduledCommands } from './schedules.ts'
 import { linkedPathOf } from './schema/push.ts'
 import type { Config } from './schema.ts'
+import { upstreamUrls } from './upstream-names.ts'
 
 type Values = Readonly<Record<string, string | undefined>>
 
@@ -19,10 +21,10 @@ export const namesLocalService = (value: string): boolean =>
 
 /**
  * Each refusal says what to change, and shows no value. `machine`: the variables of its environment file. `allowed`: the
- * variables that name a service which every machine has.
+ * variables and upstreams that name a service which every machine has.
  */
 export function growthRefusals(
-  config: Pick<Config, 'map' | 'push' | 'commands' | 'classes' | 'tasks' | 'variables'>,
+  config: Config,
   machine: Values,
   allowed: readonly string[] = [],
 ): string[] {
@@ -49,17 +51,20 @@ export function growthRefusals(
 
   const mayLeave = (pin: string | readonly string[] | undefined): boolean =>
     [pin].flat().some((id) => id !== first)
-  const moving = commands.filter(({ pin }) => mayLeave(pin))
+  const scheduled = Array.from(scheduledCommands(config), ([name, { pin, env }]) => ({
+    name,
+    env,
+    pin: pin ?? nodesOfData(config),
+  }))
+  const moving = [...commands, ...scheduled].filter(({ pin }) => mayLeave(pin))
   const isAnyMoving =
     moving.length + tasks.size > 0 || classes.values().some(({ pin }) => mayLeave(pin))
   const localRefusals = (values: Values, where: string): string[] =>
     Object.entries(isAnyMoving ? values : {})
       .filter(([name]) => !NO_SERVICE.test(name) && !allowed.includes(name))
       .filter(([, value = '']) => namesLocalService(value))
-      .map(
-        ([name]) =>
-          `${name} in ${where} names a service at localhost, which the other machines lack; give it an address that all machines reach, or add \`--allow-localhost ${name}\` if every machine has that service`,
-      )
+      .map(([name]) => localRefusal(name, where))
+  const upstreams = new Set([...config.routes, ...config.listeners].flatMap(upstreamUrls))
   const own = variables?.values ?? {}
   const inUse = Object.entries(machine).filter(([name]) => !Object.hasOwn(own, name))
   return [
@@ -78,5 +83,11 @@ export function growthRefusals(
     ...localRefusals(own, '`aries env`'),
     ...localRefusals(Object.fromEntries(inUse), 'the environment file of the machine'),
     ...moving.flatMap(({ name, env = {} }) => localRefusals(env, `\`env\` of the command ${name}`)),
+    ...[...upstreams]
+      .filter((url) => (LOOPBACK.test(url) || url.startsWith('unix:')) && !allowed.includes(url))
+      .map((url) => localRefusal(url, 'the configuration')),
   ]
 }
+
+const localRefusal = (name: string, where: string): string =>
+  `${name} in ${where} names a service at localhost, which the other machines lack; give it an address that all machines reach, or add \`--allow-localhost ${name}\` if every machine has that service`

@@ -133,7 +133,7 @@ function mapBackends(
 }
 
 /** All servers that a route or listener names. */
-function upstreamUrls(owner: Route | Listener): string[] {
+export function upstreamUrls(owner: Route | Listener): string[] {
   return [
     ...backendsOf(owner).flatMap(({ upstreams }) => upstreams.flatMap(urlsOf)),
     ...('path' in owner ? optionServers(owner) : []),

@@ -37,6 +37,23 @@ t.test('a pinned command keeps its files and its services', async (t) => {
   t.same(growthRefusals(config, { REDIS_URL: 'redis://localhost' }), [])
 })
 
+t.test('a schedule stays with a pinned command only if that has files', async (t) => {
+  const settings = `schedules: { report: { command: node, everyMs: 1d } }\n${backend('pin: n1')}`
+  const machine = { DB_HOST: 'localhost' }
+  t.match(growthRefusals(await load(t, settings), machine), { length: 1, 0: /^DB_HOST/ })
+  t.same(growthRefusals(await load(t, LINKED + settings), machine), [])
+})
+
+t.test('an upstream must not be at localhost', async (t) => {
+  const local = ['http://127.0.0.1:3000', 'unix:/run/shop/web']
+  const config = await load(
+    t,
+    `routes: [{ path: /*, upstreams: [${local.join(', ')}, http://10.0.0.5] }]`,
+  )
+  t.match(growthRefusals(config, {}), { length: 2, 0: /^http:\/\/127.0.0.1:3000 in/ })
+  t.same(growthRefusals(config, {}, local), [])
+})
+
 t.test('variables must not name a service at localhost', async (t) => {
   const config = await load(t, backend('env: { HOST: 127.0.0.1, DB_HOST: localhost }'))
   const local = [

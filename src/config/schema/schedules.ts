@@ -42,7 +42,9 @@ const commandScheduleSchema = z
     env: commandSchema.shape.env.describe('Variables beyond those of commands.'),
     pin: oneOrMore(id, 1_000)
       .optional()
-      .describe('Ids of the only nodes that run the program. Default: all, or those of the pinned program if linked folders have data.'),
+      .describe(
+        'Ids of the only nodes that run the program. Default: all, or those of the pinned program if linked folders have data.',
+      ),
     timeoutMs: quantity('ms', 1_000, 2 ** 31 - 1)
       .optional()
       .describe(

@@ -32,8 +32,8 @@ if (!canMakeMachines()) {
 
 const PATIENCE_MS = 60_000
 const WEB = 8080
-/** Longer than `front.ownerTimeoutMs`. */
-const PAUSE_MS = 11_000
+/** Longer than requests usually wait for a worker, or for a copy whose node is away. */
+const PAUSE_MS = 31_000
 /** A request that waited for the start of a copy would take at least so long. */
 const START_MS = 3_000
 
