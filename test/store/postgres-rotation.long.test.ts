@@ -67,6 +67,35 @@ t.test('reads the password file for each connection', async (t) => {
   await rotate('third')
 })
 
+t.test('a password file may have the next password, too', async (t) => {
+  const file = join(t.testdir({ password: 'third\nfourth\n' }), 'password')
+  const store = await storeOf(t, urlOf('', `?passwordFile=${file}`))
+  await rotate('fourth')
+  t.ok(await store.nodes())
+  t.ok(await storeOf(t, urlOf('', `?passwordFile=${file}`)), 'also for a store that opens')
+  await rotate('third')
+})
+
+t.test('reads the file of servers for each connection', async (t) => {
+  const { host, hostname, port } = new URL(postgres.url)
+  const relay = createServer((near) => {
+    const far = createConnection(Number(port), hostname)
+    for (const socket of [near, far]) socket.on('error', () => {})
+    near.pipe(far).pipe(near)
+  })
+  await once(relay.listen(0, '127.0.0.1').unref(), 'listening')
+  const servers = `127.0.0.1:${(relay.address() as AddressInfo).port}\n`
+  const file = join(t.testdir({ servers }), 'servers')
+  const url = urlOf('third', `?serversFile=${file}`).replace(host, 'store')
+  const store = await storeOf(t, url)
+  writeFileSync(file, host)
+  relay.close()
+  await disconnect()
+  t.ok(await store.nodes())
+  writeFileSync(file, '\n')
+  await t.rejects(openStore({ log }, url), { message: /serversFile must list servers/ })
+})
+
 t.test('channel binding is used, and required if the url says so', async (t) => {
   const query = '?sslmode=require&channel_binding=require'
   const store = await openStore({ log }, urlOf('third', query))

@@ -12,6 +12,8 @@ import { type PostgresOptions, parsePostgresUrl, postgresDescription } from './u
 const SHARED_CONNECTIONS =
   'a pooler such as PgBouncer shares connections between transactions: set `pool_mode = session` in the pooler; otherwise a node learns late that its workers were taken over'
 
+export const isWrongPassword = (error: object): boolean => 'code' in error && error.code === '28P01'
+
 /** The members of `pg.Client` that its types do not have. */
 interface Internals {
   password: ((login: Login) => Promise<string | undefined>) | string | null
@@ -35,6 +37,9 @@ export class Connector {
   options: PostgresOptions
   #problem: string | undefined
   #hasWarnedOfPlainText = false
+  /** Index of the line of `passwordFile` for new connections, modulo the number of lines. */
+  #passwordIndex = 0
+  passwordCount = 1
   /** The first result is kept, because the test needs a further connection. */
   #isShared: Promise<boolean> | undefined
   /** Index of the host for new connections, modulo the number of hosts. */
@@ -147,7 +152,17 @@ export class Connector {
 
   #secure(client: Internals): void {
     const { passwordFile, channelBinding } = this.options
-    if (passwordFile !== undefined) client.password = () => passwordIn(passwordFile)
+    if (passwordFile !== undefined) {
+      const index = this.#passwordIndex
+      client.password = async () => {
+        const passwords = await passwordsIn(passwordFile)
+        this.passwordCount = passwords.length
+        return passwords[index % passwords.length]
+      }
+      client.connection.on('errorMessage', (error: Error) => {
+        if (isWrongPassword(error)) this.#passwordIndex = index + 1
+      })
+    }
     client.password ??= passwordOf
     if (channelBinding === 'require') requireBinding(client)
   }
@@ -191,9 +206,9 @@ function withCurrentLogin(text: string): string {
   return url.href
 }
 
-async function passwordIn(file: string): Promise<string> {
+async function passwordsIn(file: string): Promise<string[]> {
   try {
-    return (await readText(file)).replace(/[\r\n]+$/, '')
+    return (await readText(file)).match(/[^\r\n]+/g) ?? ['']
   } catch (error) {
     throw new Error(`passwordFile cannot be read: ${(error as Error).message}`, { cause: error })
   }

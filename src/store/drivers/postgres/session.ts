@@ -2,7 +2,7 @@ import pg from 'pg'
 import { AriesError } from '../../../base/errors.ts'
 import type { Logger } from '../../../base/log.ts'
 import { StoreAway, StoreRefusal } from '../../common.ts'
-import type { Connector } from './connector.ts'
+import { type Connector, isWrongPassword } from './connector.ts'
 import { isCancelledWait, waitForStandby } from './durable.ts'
 import { isOfPooler, poolerAdvice } from './pooler.ts'
 import { NotPrimary, PrimarySearch, primaryOf, type Server } from './primary-search.ts'
@@ -230,6 +230,7 @@ export class Session {
     const formerServer = this.#formerServer
     let hasFollowed = false
     let untriedHosts = this.#hasWorked ? 0 : this.#connector.options.urls.length - 1
+    let triedPasswords = 0
     let repeated = false
     let unknownSinceMs: number | undefined
     for (let pauseMs = BACKOFF_MIN_MS; ; pauseMs = Math.min(pauseMs * 2, BACKOFF_MAX_MS)) {
@@ -253,6 +254,7 @@ export class Session {
         // The state of the connection is unknown, so it is not reused.
         client?.release(true)
         repeated ||= !isUndone
+        if (isWrongPassword(error) && ++triedPasswords < this.#connector.passwordCount) continue
         if (failure === 'final') throw this.#error(error, repeated, StoreRefusal)
         if (!hasFollowed && formerServer !== this.#formerServer) {
           // The new server gets its attempt at once, however long the old one was away.

@@ -48,6 +48,7 @@ const FREE_TEXTS = [
   'dbname',
   'password',
   'passwordFile',
+  'serversFile',
 ]
 
 /** Parameters that the driver handles. */
@@ -67,6 +68,7 @@ const OWN_PARAMETERS = [
   ...Object.keys(NUMBERS),
   'dbname',
   'passwordFile',
+  'serversFile',
   'sslmode',
   'ssl',
   'sslnegotiation',
@@ -191,7 +193,7 @@ export function parsePostgresUrl(
   text: string,
   variables: Variables = ownEnvironment(),
 ): PostgresOptions {
-  const hosts = urlsOf(text).map((url) => {
+  const hosts = withServersFile(urlsOf(text)).map((url) => {
     const names = addVariables(url, variables)
     try {
       return optionsOf(url)
@@ -203,6 +205,20 @@ export function parsePostgresUrl(
   // The variables do not count for a Unix socket, so its options must not stand for the other hosts.
   const first = hosts.find(({ isTlsOptional }) => !isTlsOptional) ?? hosts[0]!
   return { ...first, urls: hosts.flatMap(({ urls }) => urls) }
+}
+
+/** The host of the URL then only names the store, so a server can be exchanged while nodes run. */
+function withServersFile(urls: URL[]): URL[] {
+  const file = urls[0]!.searchParams.get('serversFile')
+  if (file === null) return urls
+  const servers = textOf('serversFile', file).match(/[^\s,]+/g) ?? ['']
+  return servers.map((server) => {
+    const host = URL.parse(`postgres://${server}`)?.host
+    if (!host) throw new Error('serversFile must list servers, as in `db1,db2:5433`')
+    const url = Object.assign(new URL(urls[0]!), { port: '', host })
+    url.searchParams.delete('serversFile')
+    return url
+  })
 }
 
 /** Adds the variables for TLS where `psql` would follow them. Returns their names. */
