@@ -1,4 +1,4 @@
-/** `aries check-growth` and `aries move-store`: what the first machine does when `aries setup` adds further ones. */
+/** `aries check-growth`, `list-pinned` and `move-store`: what a machine does when `aries setup` adds or removes others. */
 
 import { execFileSync } from 'node:child_process'
 import { existsSync, renameSync, writeFileSync } from 'node:fs'
@@ -48,6 +48,16 @@ export async function checkGrowth(allowed: string[], options: ConfigOptions): Pr
   const machine = file && existsSync(file) ? valuesIn(await readText(file)) : {}
   const refusals = growthRefusals(config, machine, allowed)
   if (refusals.length > 0) throw new AriesError('ARIES_E_CONFIG', refusals.join('\n'))
+}
+
+/** A line for each program of the running release whose `pin` names one of the nodes. */
+export async function listPinned(nodes: string[], options: ConfigOptions): Promise<void> {
+  const { commands = [], classes, schedules } = await servedConfig(options)
+  const kinds = { command: commands, class: classes, schedule: Object.entries(schedules) }
+  for (const [kind, programs] of Object.entries(kinds))
+    for (const [name, program] of programs)
+      if ('pin' in program && [program.pin].flat().some((id) => nodes.includes(id!)))
+        print(`the ${kind} ${name}`)
 }
 
 /** Runs before and after the machine's `store` becomes PostgreSQL. The URL comes on the standard input, because it may have a password. */

@@ -142,6 +142,12 @@ Otherwise also creates a task, a worker and its test. Existing files stay unchan
       (address, before?: string[]) => [...(before ?? []), address],
     )
     .option('--allow-localhost <name...>', 'variables that name a service which every machine has')
+    .option(
+      '--replace <old>',
+      'give this machine up, dead or alive, for the bare one that you name',
+    )
+    .option('--remove <old>', 'give this machine up, dead or alive')
+    .option('--yes', 'give it up without a question')
     .option('--dry-run', 'only check the machines, and show the plan')
     .option('--restore <file>', 'put this file of `aries backup` onto a bare machine')
     .option('--downgrade', 'install this Aries although the machine has a newer one')
@@ -153,6 +159,7 @@ It checks first, and can always run again: docs/reference/setup.md.`)
     .example(
       'aries setup root@203.0.113.5 --domain shop.example',
       'aries setup root@203.0.113.6 root@203.0.113.7',
+      'aries setup --replace root@203.0.113.6 root@203.0.113.9',
       'aries setup --dry-run',
     )
     .runs(async () => (await import('./setup.ts')).setup)
@@ -520,6 +527,12 @@ or reads the first line of the standard input. Linked folders and your own datab
     .argument('[allowed...]', 'variables that may name a service at localhost')
     .addOption(CONFIG)
     .runs(async () => (await import('./move-store.ts')).checkGrowth)
+  program
+    .command('list-pinned', { hidden: true })
+    .description('used on a machine by `aries setup`, before it gives another one up')
+    .argument('[node...]', 'the nodes of that machine')
+    .addOption(CONFIG)
+    .runs(async () => (await import('./move-store.ts')).listPinned)
   command(program, 'adopt-store', 'assign the configured store to the configured cluster')
     .addOption(CONFIG)
     .addOption(MAP)

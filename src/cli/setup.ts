@@ -8,6 +8,7 @@ import { isProjectFile } from '../config/project.ts'
 import { serviceUserOf } from '../config/service.ts'
 import { sqliteFile, storeProblem } from '../config/store.ts'
 import { Ssh } from '../wire/ssh/ssh.ts'
+import { confirm } from './terminal/confirm.ts'
 import { type ConfigOptions, configFileOf } from './terminal/options.ts'
 import { ignoreClosedOutput, print, printJson, remark } from './terminal/output.ts'
 import { readSecret } from './terminal/secret.ts'
@@ -16,6 +17,9 @@ interface SetupOptions extends ConfigOptions {
   readonly domain?: readonly string[]
   readonly downgrade?: boolean
   readonly restore?: string
+  readonly replace?: string
+  readonly remove?: string
+  readonly yes?: boolean
   readonly store?: string
   readonly virtualIp?: readonly string[]
   readonly allowLocalhost?: readonly string[]
@@ -24,6 +28,8 @@ interface SetupOptions extends ConfigOptions {
 }
 
 export async function setup(destinations: readonly string[], options: SetupOptions): Promise<void> {
+  const old = options.replace ?? options.remove
+  if (old !== undefined) checkChange(destinations, options)
   const domains = [...new Set(options.domain?.map(domainIn))]
   const virtualIps = [...new Set(options.virtualIp?.map(virtualIpIn))]
   const store =
@@ -44,6 +50,8 @@ export async function setup(destinations: readonly string[], options: SetupOptio
     domains,
     store,
     virtualIps,
+    old,
+    confirm: (question) => confirm(harmless(question), options.yes),
     localVariables: options.allowLocalhost ?? [],
     backup:
       options.restore === undefined
@@ -74,14 +82,25 @@ export async function setup(destinations: readonly string[], options: SetupOptio
     print(
       'Root, users of sudo and the group `aries` may operate the cluster: usermod -aG aries NAME',
     )
-  if (isSeveral && steps.some(({ name }) => name === 'start' || name === 'virtual-ip'))
+  if (isSeveral && steps.some(({ name }) => ['start', 'virtual-ip', 'end-change'].includes(name)))
     printRecords(urls, report.addresses)
   // A cluster with a release needs no push to name its machines.
   const hasWritten =
     steps.some(({ name }) => name === 'project') &&
-    (!(options.restore || (isSeveral && report.hasRelease)) || domains.length > 0)
+    (!(options.restore || ((isSeveral || old) && report.hasRelease)) || domains.length > 0)
   if (hasWritten || !report.hasRelease)
     print(`\nnext:\n  aries push${urls.length > 0 ? `      # then: ${urls.join(' or ')}` : ''}`)
+}
+
+function checkChange(destinations: readonly string[], options: SetupOptions): void {
+  const { replace, remove, restore, store } = options
+  const isAlone =
+    [replace, remove, restore, store].filter((each) => each !== undefined).length === 1
+  if (isAlone && (replace || remove) && destinations.length === (replace ? 1 : 0)) return
+  throw new AriesError(
+    'ARIES_E_USAGE',
+    'give one machine up at a time, with `--replace OLD NEW` or `--remove OLD`, and without --restore or --store',
+  )
 }
 
 function printRecords(urls: readonly string[], addresses: readonly string[]): void {

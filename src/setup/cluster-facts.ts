@@ -10,7 +10,19 @@ export interface Store {
   readonly servers?: readonly string[]
 }
 
+/** A machine has left the store, and still knows the secrets. */
+export interface Change {
+  /** These two are named as to `ssh`. */
+  readonly old: string
+  readonly successor?: string | undefined
+  readonly host: string
+  /** The address of the successor, or of the member that takes over a part of the store. */
+  readonly heir?: string | undefined
+  readonly hadMonitor: boolean
+}
+
 export interface Shared {
+  readonly change: Change | undefined
   readonly store: Store | undefined
   /** The PostgreSQL that the configuration of the machine names. */
   readonly storeInUse: string | undefined
@@ -31,6 +43,7 @@ export interface Shared {
 
 /** It runs in the folder of the marks. */
 export const SHARED_SCRIPT = String.raw`[ -s store.json ] && echo "store $(cat store.json)"
+[ -s change.json ] && echo "change $(cat change.json)"
 sed -n 's/^store: *"\(postgres.*\)"$/store-in-use \1/p' ../aries.yaml
 [ -e /var/lib/aries/moving-store ] && echo moving
 [ -e postgres-packages ] && echo postgres-packages
@@ -43,6 +56,7 @@ systemctl is-active --quiet aries-members && echo "firewall $(base64 -w 0 firewa
 /** `one`: the rest of the line that begins with this word. */
 export const sharedOf = (one: (name: string) => string | undefined): Shared => ({
   store: parseJson(one('store') ?? '') as Store | undefined,
+  change: parseJson(one('change') ?? '') as Change | undefined,
   storeInUse: one('store-in-use'),
   isMoving: one('moving') !== undefined,
   hasPostgresPackages: one('postgres-packages') !== undefined,

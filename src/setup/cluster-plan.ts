@@ -13,7 +13,10 @@ import * as postgres from './store-steps.ts'
 
 type Chosen = Step | false | undefined | readonly Step[]
 
-const on = (machines: readonly Placed[], choose: (machine: Placed) => Chosen): PlannedStep[] =>
+export const on = (
+  machines: readonly Placed[],
+  choose: (machine: Placed) => Chosen,
+): PlannedStep[] =>
   machines.flatMap((each) =>
     [choose(each) || []].flat().map((step) => ({ ...step, machine: each.destination })),
   )
@@ -45,7 +48,7 @@ export function clusterSteps(
   const copies = facts.hasRelease && lacksStore(machines[0]!)
   const moves = copies || facts.shared.isMoving || isAlone(layout)
   const keySource = machines.find((each) => each.facts.hasKey) ?? machines[0]!
-  const isSeveral = others.length > 0
+  const isSeveral = !isLoopback(machines[0]!.host)
   const holds = virtualIpsOf(map).length > 0
   // A running member that read the cluster file first would find SQLite on several machines. One that waits has to stop first.
   const settings = (machine: Placed): Step[] => {
@@ -130,7 +133,11 @@ function passwordSteps({ machines, store }: Layout, { storeUrl }: Situation): Pl
   )
 }
 
-function postgresSteps(layout: Layout, { build }: Situation, isNeeded: boolean): PlannedStep[] {
+function postgresSteps(
+  layout: Layout,
+  { build, heir }: Situation,
+  isNeeded: boolean,
+): PlannedStep[] {
   const keepers = keepersOf(layout)
   const [monitor, ...servers] = keepers
   if (monitor === undefined) return []
@@ -138,7 +145,8 @@ function postgresSteps(layout: Layout, { build }: Situation, isNeeded: boolean):
   const roles = postgres.rolesOf(layout.store)
   const due = on(keepers, (each) => {
     const { postgresBuild, isPostgresUp } = each.facts.shared
-    const [role, host] = roles[keepers.indexOf(each)]!
+    const [first, host] = roles[keepers.indexOf(each)]!
+    const role = first === 'primary' && host === heir ? 'standby' : first
     return (
       (postgresBuild !== build.hash || !isPostgresUp) &&
       postgres.postgresStep({ role, host, monitor, freeBytes }, build)

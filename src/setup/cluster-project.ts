@@ -2,7 +2,15 @@
 import { isLoopback } from '../base/address.ts'
 import type { ClusterMap } from '../config/schema.ts'
 import { formatFile } from '../config/text/problems.ts'
-import { destinationText, mapOf, type Project, type ProjectFile, settingsOf } from './project.ts'
+import type { Change } from './cluster-facts.ts'
+import {
+  destinationsOf,
+  destinationText,
+  mapOf,
+  type Project,
+  type ProjectFile,
+  settingsOf,
+} from './project.ts'
 import { YamlText } from './yaml-edits.ts'
 
 export const NODE_PORTS = '7400-7499'
@@ -57,6 +65,30 @@ export function withMachines(
       }
       for (const each of virtualIps)
         if (!virtualIpsOf(before).includes(each)) yaml.add(['virtualAddresses'], `'${each}'`)
+    }),
+  }
+}
+
+/** A successor gets the members of the old machine, because pins name them. A second call changes nothing. */
+export function withChange(
+  { config, map }: Project,
+  { old, successor, host, heir }: Change,
+): Project {
+  return {
+    config: edit(config, (yaml) => {
+      const at = destinationsOf(settingsOf(config)).indexOf(old)
+      if (at < 0 || old === successor) return
+      if (successor) yaml.replace(['ssh', at], destinationText(successor))
+      else yaml.remove(['ssh'], at)
+    }),
+    map: editMap(map, (yaml, before) => {
+      for (const role of ['nodes', 'fronts'] as const) {
+        for (const [i, member] of [...before[role].entries()].toReversed()) {
+          if (member.host !== host || host === heir) continue
+          if (successor) yaml.replace([role, i, 'host'], heir!)
+          else yaml.remove([role], i)
+        }
+      }
     }),
   }
 }

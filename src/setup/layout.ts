@@ -56,17 +56,7 @@ export function layoutOf(situation: Situation, project: Project): Layout | strin
       `${ahead.destination} has a later cluster file than ${formatFile(project.map.file)}; get the files that set-up has changed from your repository`,
     ]
 
-  const virtual = [...virtualIpsOf(map), ...virtualIps]
-  const candidates = machines.map(({ destination, facts: { addresses } }, i): Candidate => {
-    const own = members.find(
-      ({ host }) => addresses.includes(host) || (i === 0 && machines.length === 1),
-    )
-    const others = machines.flatMap(({ facts }, k) => (k === i ? [] : facts.addresses))
-    return {
-      destination,
-      hosts: own ? [own.host] : usableAddresses(addresses, [...others, ...virtual]),
-    }
-  })
+  const candidates = candidatesOf(situation, project)
   const unplaced = candidates
     .filter(
       ({ hosts }, i) =>
@@ -103,10 +93,28 @@ export function layoutOf(situation: Situation, project: Project): Layout | strin
         (each) =>
           `${each} is the address of a machine; a virtual IP is an unused address of their network`,
       ),
-    ...storeRefusals(layout, noted, project),
+    ...storeRefusals(layout, noted, project, situation.heir),
     ...(links ? linkRefusals(candidates, hosts, links) : []),
   ]
   return refusals.length > 0 ? refusals : layout
+}
+
+export function candidatesOf(
+  { machines, virtualIps = [] }: Situation,
+  project: Project,
+): Candidate[] {
+  const map = mapOf(project.map)
+  const virtual = [...virtualIpsOf(map), ...virtualIps]
+  return machines.map(({ destination, facts: { addresses } }, i): Candidate => {
+    const own = membersOf(map).find(
+      ({ host }) => addresses.includes(host) || (i === 0 && machines.length === 1),
+    )
+    const others = machines.flatMap(({ facts }, k) => (k === i ? [] : facts.addresses))
+    return {
+      destination,
+      hosts: own ? [own.host] : usableAddresses(addresses, [...others, ...virtual]),
+    }
+  })
 }
 
 function memberRefusals({ map }: Project, machines: readonly Placed[]): string[] {
@@ -140,6 +148,7 @@ function storeRefusals(
   { machines, store }: Layout,
   noted: Store | undefined,
   { config }: Project,
+  heir: string | undefined,
 ): string[] {
   const isInUse = isStoreInUse(machines)
   if (noted && noted.url !== store.url && (isInUse || noted.monitor))
@@ -171,12 +180,13 @@ function storeRefusals(
   return keepers.flatMap((machine) => {
     const { shared } = machine.facts
     if (shared.postgresBuild !== undefined && shared.hasPostgresData) return []
-    const words = isInUse
-      ? 'it has lost its part of the store, and cannot rejoin as if it were new: docs/reference/postgresql.md'
-      : shared.hasPostgresData && !shared.store
-        ? 'it has a store in /var/lib/postgresql/aries that set-up has not made; name it with --store, or name another machine'
-        : freeBytesOf(machine) < STORE_BYTES &&
-          'the store needs 2 GiB free in /var; delete files, or enlarge the disk'
+    const words =
+      isInUse && machine.host !== heir
+        ? `it has lost its part of the store; if it was installed anew, run \`aries setup --replace ${machine.destination} ${machine.destination}\``
+        : shared.hasPostgresData && !shared.store
+          ? 'it has a store in /var/lib/postgresql/aries that set-up has not made; name it with --store, or name another machine'
+          : freeBytesOf(machine) < STORE_BYTES &&
+            'the store needs 2 GiB free in /var; delete files, or enlarge the disk'
     return words ? `${machine.destination}: ${words}` : []
   })
 }

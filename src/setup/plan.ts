@@ -34,15 +34,17 @@ export interface Plan {
   readonly entrances: readonly string[]
 }
 
+export const refusedPlan = (project: Project, refusals: readonly string[]): Plan => ({
+  refusals,
+  warnings: [],
+  steps: [],
+  project,
+  entrances: [],
+})
+
 export function planOf(situation: Situation): Plan {
   const { project: before, machines, domains, dns, backup, build } = situation
-  const refused = (refusals: string[]): Plan => ({
-    refusals,
-    warnings: [],
-    steps: [],
-    project: before,
-    entrances: [],
-  })
+  const refused = (refusals: string[]): Plan => refusedPlan(before, refusals)
   const ofEach = (find: (machine: Machine) => string | readonly string[] | undefined): string[] =>
     machines.flatMap((each) =>
       [find(each) ?? []].flat().map((words) => `${each.destination}: ${words}`),
@@ -112,9 +114,7 @@ export function planOf(situation: Situation): Plan {
     ],
     // The project comes first: a machine that it does not name would look like that of another project to the next run.
     steps: [
-      ...(['config', 'map'] as const)
-        .filter((name) => project[name].text !== before[name].text)
-        .map((name) => writeStep(project, name)),
+      ...projectSteps(before, project),
       ...(layout
         ? clusterSteps(layout, project, situation, usual)
         : usual(first).map((step) => ({ ...step, machine: first.destination }))),
@@ -130,9 +130,14 @@ type Place = Machine &
     readonly host: string | undefined
   }
 
-function writeStep(project: Project, name: keyof Project): steps.Step {
-  return { name: 'project', title: `write ${formatFile(project[name].file)}`, write: project[name] }
-}
+export const projectSteps = (before: Project, project: Project): steps.Step[] =>
+  (['config', 'map'] as const)
+    .filter((name) => project[name].text !== before[name].text)
+    .map((name) => ({
+      name: 'project',
+      title: `write ${formatFile(project[name].file)}`,
+      write: project[name],
+    }))
 
 function projectRefusals({ project, machines, backup, storeUrl, build }: Situation): string[] {
   const map = formatFile(project.map.file)
@@ -156,7 +161,8 @@ function projectRefusals({ project, machines, backup, storeUrl, build }: Situati
     return [
       `${destination} has another Aries; upgrade it with \`aries setup\` before you add machines`,
     ]
-  if (remote && (named.length < 2 || machines.length < 2))
+  // The last machine of several keeps its address.
+  if (remote && (named.length < 2 || machines.length < 2) && !facts.shared.firewall)
     return [
       `${map} has ${remote.id} at an address that other machines can reach, as for a cluster that was set up by hand; go on by hand (docs/reference/manual-setup.md), or give all members only the host 127.0.0.1`,
     ]
@@ -201,7 +207,7 @@ function machineSteps(place: Place, project: Project, { build, backup }: Situati
   // From the first release on, pushes bring the cluster file, but not the machines that set-up adds.
   const needsMap = hasRelease
     ? facts.map === '' ||
-      ((layout?.machines.length ?? 1) > 1 &&
+      (!isLoopback(place.host ?? '127.0.0.1') &&
         mapOf({ ...project.map, text: facts.map }).epoch < epoch)
     : facts.map !== project.map.text ||
       (layout !== undefined && facts.shared.storeInUse !== layout.store.url)

@@ -12,9 +12,9 @@ import { ownBuild } from '../packaging/build.ts'
 import { assembleAries, discardAssembled, installAssembled } from '../packaging/install.ts'
 import { Ssh } from '../wire/ssh/ssh.ts'
 import { isAlone } from './cluster-plan.ts'
-import { FACTS_SCRIPT, MARK, parseFacts } from './facts.ts'
+import { FACTS_SCRIPT, type Facts, MARK, parseFacts } from './facts.ts'
 import { firewallWarnings } from './firewalls.ts'
-import { type Plan, planOf } from './plan.ts'
+import type { Plan } from './plan.ts'
 import { testLinks } from './probe.ts'
 import {
   addressOf,
@@ -25,8 +25,9 @@ import {
   type ProjectFile,
   settingsOf,
 } from './project.ts'
+import { pendingOf, planWithChange } from './replace.ts'
 import type { Backup } from './restore.ts'
-import type { Machine, PlannedStep, Situation } from './situation.ts'
+import type { Leaving, Machine, PlannedStep, Situation } from './situation.ts'
 
 export interface Request {
   readonly configFile: string
@@ -42,6 +43,9 @@ export interface Request {
   readonly virtualIps: readonly string[]
   /** Variables that may name a service at `localhost`, because every machine has it. */
   readonly localVariables: readonly string[]
+  /** The machine to give up. Its successor is the only one of `destinations`. */
+  readonly old?: string | undefined
+  readonly confirm: (question: string) => Promise<boolean>
   readonly onProgress: (words: string) => void
 }
 
@@ -67,20 +71,23 @@ export async function setUp(request: Request): Promise<Report> {
   const project = readProject(request.configFile)
   const settings = settingsOf(project.config)
   // The machine of a restore takes the place of all others.
-  const named = destinationsOf(settings).slice(0, backup ? 1 : undefined)
+  const listed = destinationsOf(settings).slice(0, backup ? 1 : undefined)
+  const old = request.old && (await asListed(request.old, listed))
+  const named = listed.flatMap((each) => (each === old ? request.destinations : each))
   const destinations = new Set([
     ...request.destinations,
     ...(backup && request.destinations.length > 0 ? [] : named),
   ])
   if (destinations.size === 0)
-    throw new AriesError('ARIES_E_USAGE', 'name the machine, as in `aries setup root@203.0.113.5`')
+    throw new AriesError(
+      'ARIES_E_USAGE',
+      old ? `${old} is the only machine` : 'name the machine, as in `aries setup root@203.0.113.5`',
+    )
 
   const connections = new Map<string, Ssh>()
   const namedHosts = await Promise.all(named.map(async (each) => (await Ssh.to(each)).hostName))
   const found = new Map<number, Machine>()
-  // One at a time, because `ssh` may ask questions.
-  for (const destination of destinations) {
-    if (found.has(named.indexOf(destination))) continue
+  const factsOf = async (destination: string): Promise<Facts> => {
     onProgress(`checking ${destination}`)
     const ssh = await Ssh.to(destination)
     connections.set(destination, ssh)
@@ -88,8 +95,13 @@ export async function setUp(request: Request): Promise<Report> {
     const output = await runScript(ssh, FACTS_SCRIPT, {
       onLine: (line) => line === WAITING && onProgress(line),
     })
-    const facts = parseFacts(output, askedMs, Date.now())
-    const { hostName } = ssh
+    return parseFacts(output, askedMs, Date.now())
+  }
+  // One at a time, because `ssh` may ask questions.
+  for (const destination of destinations) {
+    if (found.has(named.indexOf(destination))) continue
+    const facts = await factsOf(destination)
+    const { hostName } = connections.get(destination)!
     // Another port of that host may lead to another machine, so a bare one must have the very name.
     const at =
       named.includes(destination) || !facts.cluster
@@ -120,6 +132,9 @@ export async function setUp(request: Request): Promise<Report> {
     backup,
     storeUrl: request.store?.url,
     virtualIps: request.virtualIps,
+    leaving: old
+      ? await leavingOf(old, request.destinations[0], listed, machines, factsOf)
+      : undefined,
   })
 
   const has = (step: string): boolean =>
@@ -127,6 +142,8 @@ export async function setUp(request: Request): Promise<Report> {
   const newPassword = (): string => randomBytes(24).toString('hex')
   const inputs: Record<string, Readable | string | false> = {
     restore: has('restore') && (await backup!.unlock()),
+    'change-passwords': `${newPassword()}\n${newPassword()}\n`,
+    'swap-key': randomBytes(32).toString('base64'),
     'new-passwords':
       has('new-passwords') &&
       `${(await request.store?.askPassword()) ?? newPassword()}\n${newPassword()}\n`,
@@ -183,9 +200,47 @@ type Run = (
 const refusal = (reasons: readonly string[]): AriesError =>
   new AriesError('ARIES_E_SETUP_REFUSED', ['nothing was changed', ...reasons].join('\n  '))
 
+/** The user may name a machine of `ssh` by its host alone. */
+async function asListed(name: string, listed: readonly string[]): Promise<string> {
+  const hostOf = async (each: string) => (await Ssh.to(each)).hostName
+  const [host, ...hosts] = await Promise.all([name, ...listed].map(hostOf))
+  const same = listed.filter((_, i) => hosts[i] === host)
+  return same.length === 1 && !listed.includes(name) ? same[0]! : name
+}
+
+/** Undefined: an earlier run has taken the machine out. */
+async function leavingOf(
+  old: string,
+  successor: string | undefined,
+  listed: readonly string[],
+  machines: readonly Machine[],
+  factsOf: (destination: string) => Promise<Facts>,
+): Promise<Leaving | undefined> {
+  const pending = pendingOf(machines)
+  const isPending = pending && pending.successor === successor
+  if (isPending && (await asListed(old, [pending.old])) === pending.old) return undefined
+  if (!listed.includes(old))
+    throw refusal([`the project has no machine ${old}; it has ${listed.join(', ') || 'none'}`])
+  if (old !== successor && listed.includes(successor!))
+    throw refusal([`${successor} is a machine of the cluster already; name a bare machine`])
+  const leaving = { old, successor, addresses: await addressesOf((await Ssh.to(old)).hostName) }
+  if (old === successor) return leaving
+  const cluster = machines.find((each) => each.destination !== successor)?.facts.cluster
+  return factsOf(old).then(
+    (facts) => ({
+      ...leaving,
+      facts: facts.cluster === cluster && facts.units.length > 0 ? facts : undefined,
+    }),
+    (error: AriesError) => {
+      if (error.code !== 'ARIES_E_SSH') throw error
+      return { ...leaving, silence: error.message }
+    },
+  )
+}
+
 /** Only a plan without a refusal tells what else has to be tested on the machines. */
 async function checkedPlan(request: Request, run: Run, situation: Situation): Promise<Plan> {
-  let plan = planOf(situation)
+  let plan = planWithChange(situation)
   const { layout } = plan
   if (layout && isAlone(layout) && !layout.machines[0]!.facts.shared.isMoving) {
     await run(layout.machines[0]!.destination, 'aries check-growth -- "$@"', {
@@ -196,9 +251,19 @@ async function checkedPlan(request: Request, run: Run, situation: Situation): Pr
   }
   if (layout && layout.candidates.length > 0) {
     request.onProgress('testing each pair of machines')
-    plan = planOf({ ...situation, links: await testLinks(layout.candidates, run) })
+    plan = planWithChange({ ...situation, links: await testLinks(layout.candidates, run) })
   }
   if (plan.refusals.length > 0) throw refusal(plan.refusals)
+  const questions = [...(plan.questions ?? [])]
+  for (const { machines, script, args, judge } of plan.inquiries ?? []) {
+    const outputs = await Promise.all(machines.map((each) => run(each, script, { args })))
+    const verdict = judge(outputs.map((output) => output.trim()))
+    if (verdict.refusal) throw refusal([verdict.refusal])
+    if (verdict.question) questions.push(verdict.question)
+  }
+  if (request.isDryRun) return { ...plan, warnings: [...plan.warnings, ...questions] }
+  if (questions.length > 0 && !(await request.confirm(`${questions.join('\n')} Give it up?`)))
+    throw refusal([])
   return plan
 }
 

@@ -16,6 +16,16 @@ export interface Machine {
   readonly facts: Facts
 }
 
+/** The machine to give up. It is not among the machines of the situation, but its successor is. */
+export interface Leaving extends Pick<Machine, 'addresses'> {
+  readonly old: string
+  readonly successor: string | undefined
+  /** Undefined: it is dead, or its address leads to a machine without members. */
+  readonly facts?: Facts | undefined
+  /** Why it cannot be reached. */
+  readonly silence?: string
+}
+
 export interface Situation {
   readonly project: Project
   readonly machines: readonly Machine[]
@@ -32,6 +42,9 @@ export interface Situation {
   readonly storeUrl?: string | undefined
   /** Those to add to the cluster file. */
   readonly virtualIps?: readonly string[]
+  readonly leaving?: Leaving | undefined
+  /** The address of the machine that takes over a part of a store which has data. */
+  readonly heir?: string | undefined
   /** Absent until the pairs of the `layout` of a first plan are tested. */
   readonly links?: readonly Link[]
 }

@@ -8,11 +8,14 @@ import { PUT, type Step } from './steps.ts'
 export const STORE_PORT = 7332
 export const PASSWORD_FILE = '/etc/aries/store.password'
 /** The servers use it among themselves. */
-const FAILOVER_FILE = `${MARK}/failover.password`
-const DATA = '/var/lib/postgresql/aries'
+export const FAILOVER_FILE = `${MARK}/failover.password`
+/** The URL names it, and so stays the same when a server is replaced. */
+const SERVERS_FILE = '/etc/aries/store.servers'
+export const DATA = '/var/lib/postgresql/aries'
 const SHIPPED = '/usr/lib/aries/node_modules/aries/config/deploy/postgres'
 const LOG = '/var/log/aries-setup.log'
-const AS_POSTGRES = 'runuser -u postgres -- env -C /'
+export const AS_POSTGRES = 'runuser -u postgres -- env -C /'
+export const PSQL = `${AS_POSTGRES} psql -XwAtq -v ON_ERROR_STOP=on -p ${STORE_PORT}`
 const WAIT_S = 180
 
 /** The version of PostgreSQL that each system has. */
@@ -31,7 +34,7 @@ export const ownStore = (url: string): Store => ({ url: withPassword(url) })
 
 export const shippedStore = (servers: readonly string[], monitor: string): Store => ({
   url: withPassword(
-    `postgres://aries@${servers.map((host) => `${host}:${STORE_PORT}`)}/aries?target_session_attrs=read-write&sslmode=require`,
+    `postgres://aries@store/aries?serversFile=${SERVERS_FILE}&target_session_attrs=read-write&sslmode=require`,
   ),
   monitor,
   servers,
@@ -48,7 +51,7 @@ export const rolesOf = ({ monitor, servers = [] }: Store): [Role, string][] =>
       ]
 
 /** `logged COMMAND…` goes on when the connection is lost, and shows its last lines if it fails. */
-const LOGGED = `logged() { (umask 077; : > ${LOG}); "$@" </dev/null >>${LOG} 2>&1 8<&- || { tail -n 20 ${LOG} >&2; exit 1; }; }`
+export const LOGGED = `logged() { (umask 077; : > ${LOG}); "$@" </dev/null >>${LOG} 2>&1 8<&- || { tail -n 20 ${LOG} >&2; exit 1; }; }`
 
 /** `await UNIT COMMAND…` repeats a command until it succeeds. */
 export const AWAIT = `await() {
@@ -59,17 +62,35 @@ export const AWAIT = `await() {
   done
 }`
 
+/** `keep FILE TEXT`: as `put`, for a secret. A file that exists keeps its owner and its mode. */
+export const KEEP = `keep() { (umask 077; printf %s "$2" > "$1.new"); [ ! -e "$1" ] || { chown --reference "$1" "$1.new"; chmod --reference "$1" "$1.new"; }; sync "$1.new"; mv "$1.new" "$1"; sync "$(dirname "$1")"; }`
+
+const NOTE_STORE = `[ -z "$2" ] || put ${SERVERS_FILE} "$2"; put ${MARK}/store.json "$1"`
+const noteOf = (store: Store): string[] => [
+  JSON.stringify(store),
+  (store.servers ?? []).map((host) => `${host}:${STORE_PORT}`).join(),
+]
+
+export const noteStoreStep = (store: Store): Step => ({
+  name: 'note-store',
+  title: "note the addresses of the store's machines",
+  script: `${PUT}; ${NOTE_STORE}`,
+  args: noteOf(store),
+})
+
 /** Its input is the two passwords, each on a line. They come from `source`, or else from the driver. */
 export const passwordStep = (store: Store, source: string | undefined): Step => ({
   name: source === undefined ? 'new-passwords' : 'passwords',
   title: source === undefined ? "keep the store's password" : "copy the store's password",
-  script: `${PUT}; IFS= read -r store; read -r failover
-keep() { (umask 077; printf %s "$2" > "$1.new"); [ ! -e "$1" ] || { chown --reference "$1" "$1.new"; chmod --reference "$1" "$1.new"; }; sync "$1.new"; mv "$1.new" "$1"; }
-keep ${PASSWORD_FILE} "$store"; keep ${FAILOVER_FILE} "$failover"; sync /etc/aries
-put ${MARK}/store.json "$1"`,
-  args: [JSON.stringify(store)],
+  script: `${PUT}; ${KEEP}; IFS= read -r store; read -r failover
+keep ${PASSWORD_FILE} "$store"; keep ${FAILOVER_FILE} "$failover"
+${NOTE_STORE}`,
+  args: noteOf(store),
   ...(source && {
-    from: { machine: source, script: `cat ${PASSWORD_FILE}; echo; cat ${FAILOVER_FILE}; echo` },
+    from: {
+      machine: source,
+      script: `tail -n 1 ${PASSWORD_FILE}; echo; cat ${FAILOVER_FILE}; echo`,
+    },
   }),
 })
 
@@ -112,7 +133,7 @@ mkdir -p /etc/systemd/system/aries-postgres-watcher.service.d
 put /etc/systemd/system/aries-postgres-watcher.service.d/set-up.conf '[Service]
 Environment=PGPORT=${STORE_PORT}'
 systemctl daemon-reload
-start() { systemctl enable --quiet --now aries-postgres; await aries-postgres ${AS_POSTGRES} psql -Xw -p ${STORE_PORT} -c SELECT; }
+start() { systemctl enable --quiet --now aries-postgres; await aries-postgres ${PSQL} -c SELECT; }
 if [ -e ${DATA} ] && [ ! -e ${DATA}.unfinished ]; then start; else systemctl stop aries-postgres; fi
 export STORE_PORT=${STORE_PORT} STORE_CLIENTS=all STORE_FREE_MB="$4" STORE_PASSWORD="$(cat ${PASSWORD_FILE})" FAILOVER_PASSWORD="$(cat ${FAILOVER_FILE})"
 logged timeout 3600 ${AS_POSTGRES} bash ${SHIPPED}/set-up.sh "$1" "$2" "$3"
@@ -128,7 +149,7 @@ export const standbyStep = (): Step => ({
   name: 'standby',
   title: "wait until the store's standby has all writes",
   script: `${AWAIT}
-is_whole() { ${AS_POSTGRES} psql -XwAt -p ${STORE_PORT} pg_auto_failover -c "$1" | grep -x 2; }
+is_whole() { ${PSQL} pg_auto_failover -c "$1" | grep -x 2; }
 await aries-postgres is_whole "$1"`,
   args: [
     'SELECT count(*) FROM aries.servers() WHERE role IS NOT NULL AND is_healthy AND is_candidate',

@@ -56,6 +56,18 @@ export class YamlText {
     this.#splice(from!, to!, '')
   }
 
+  /** Removes an item of a list that has others. */
+  remove(path: Path, index: number): void {
+    const node = this.#nodeAt(path)
+    if (!isSeq<Node>(node)) throw this.#refusal(path, 'the list without that machine')
+    const [before, own, after] = [-1, 0, 1].map((step) => node.items[index + step]?.range)
+    if (!node.flow) {
+      const dash = this.text.lastIndexOf('-', own![0] - 1)
+      this.#splice(this.text.lastIndexOf('\n', dash) + 1, this.#lineEnd(own![1]), '')
+    } else if (after) this.#splice(own![0], after[0], '')
+    else this.#splice(before![1], own![1], '')
+  }
+
   #nodeAt(path: Path): Node | undefined {
     const node = parseDocument(maskVariables(this.text)).getIn(path, true)
     return isNode(node) ? node : undefined

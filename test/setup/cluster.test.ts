@@ -3,8 +3,8 @@ import t from 'tap'
 import { firewallOf } from '../../src/setup/cluster-steps.ts'
 import { type Facts, parseFacts } from '../../src/setup/facts.ts'
 import type { Link } from '../../src/setup/links.ts'
-import { planOf } from '../../src/setup/plan.ts'
 import { destinationsOf, mapOf, type Project, settingsOf } from '../../src/setup/project.ts'
+import { planWithChange } from '../../src/setup/replace.ts'
 import type { Situation } from '../../src/setup/situation.ts'
 import { ownStore, shippedStore } from '../../src/setup/store-steps.ts'
 
@@ -53,7 +53,7 @@ function plan(project: Project, all: readonly Facts[], more: Partial<Situation> 
     const destination = `root@m${i + 1}`
     return { destination, facts, isNamed: named.includes(destination), addresses: [] }
   })
-  const result = planOf({
+  const result = planWithChange({
     project,
     machines,
     build,
@@ -188,5 +188,113 @@ t.test('the addresses follow from the test of each pair', async (t) => {
   )
   t.match(tested(linksIn('10.0.0').map((link) => ({ ...link, source: '10.9.9.9' }))).refusals, [
     /without NAT/,
+  ])
+})
+
+/** The machines with these numbers. Without `old`, the project names them all. */
+function change(
+  project: Project,
+  all: Record<number, Facts>,
+  old?: number,
+  successor?: number,
+  facts?: Facts,
+) {
+  const name = (n: number | string): string => `root@m${n}`
+  const machines = Object.entries(all).map(([n, facts]) => ({
+    destination: name(n),
+    facts,
+    isNamed: true,
+    addresses: [],
+  }))
+  const leaving =
+    old === undefined
+      ? undefined
+      : {
+          old: name(old),
+          successor: successor === undefined ? undefined : name(successor),
+          facts,
+          addresses: [],
+        }
+  const dns = new Map([['shop.example', ['203.0.113.3']]])
+  return plan(project, [], { machines, leaving, dns })
+}
+const [A, B, C] = WHOLE as [Facts, Facts, Facts]
+
+t.test('a successor gets the members of a dead server, and the next run finishes', async (t) => {
+  const first = change(grown.project, { 1: A, 2: B, 9: bare(9) }, 3, 9)
+  t.match(
+    first.names,
+    /^mark9 passwords9 install9 key9 configure9 postgres-packages9 leave-monitor1 .* note-change9 project project .* postgres9 join-monitor1 .* start9 .* rotate-key1 standby9 end-change1 /,
+  )
+  t.match(first.project.config.text, 'ssh: [root@m1, root@m2, root@m9]\n')
+  t.match(mapOf(first.project.map), { epoch: 4, nodes: { 2: { id: 'n3', host: '10.0.0.9' } } })
+  const note = first.steps.find(({ name }) => name === 'note-change') as { args: readonly string[] }
+  const noted = { ...A, shared: { ...A.shared, change: JSON.parse(note.args[0]!) } }
+  for (const project of [grown.project, first.project]) {
+    const next = change(project, { 1: noted, 2: B, 9: bare(9) })
+    t.same(next.project, first.project)
+    t.match(next.names, /^(?!.*leave-monitor).* postgres9 join-monitor1 .* rotate-key1/)
+  }
+  t.match(change(grown.project, { 1: noted, 2: B, 3: C }).refusals, [
+    /first finish `aries setup --replace root@m3 root@m9`/,
+  ])
+})
+
+t.test('a machine at the same address changes no file, and joins as the standby', async (t) => {
+  const { names, steps, project } = change(grown.project, { 1: bare(1), 2: B, 3: C }, 1, 1)
+  t.same(project, grown.project)
+  t.match(names, /drop-server3 note-change1 .* postgres1 /)
+  t.match(
+    steps.find(({ name }) => name === 'postgres'),
+    { args: ['standby'] },
+  )
+})
+
+t.test('a further member takes over the part of the store of a removed machine', async (t) => {
+  const four = plan(grown.project, [...WHOLE, bare(4)]).project
+  const D = {
+    ...serving(4, four.map.text),
+    shared: {
+      ...A.shared,
+      hasPostgresPackages: false,
+      hasPostgresData: false,
+      postgresBuild: undefined,
+    },
+  }
+  const { names, project, questions } = change(four, { 1: A, 2: B, 4: D }, 3, undefined, C)
+  t.match(names, /^postgres-packages4 retire3 leave-monitor1 .* postgres4 /)
+  t.match(project.config.text, 'ssh: [root@m1, root@m2, root@m4]\n')
+  t.same(
+    mapOf(project.map).fronts.map(({ id }) => id),
+    ['f1', 'f2', 'f4'],
+  )
+  t.match(questions, [/shop.example still leads to root@m3/])
+  t.same(
+    mapOf(change(four, { 2: B, 3: C, 4: D }, 1).project.map).nodes.map(({ id }) => id),
+    ['n2', 'n3', 'n4'],
+  )
+})
+
+t.test("with the user's store, one machine may be left", async (t) => {
+  const store = ownStore(OWN_URL)
+  const { project } = plan(ONE, [FIRST, bare(2)], { storeUrl: OWN_URL })
+  const last = {
+    ...serving(2, project.map.text),
+    shared: { ...FIRST.shared, store, storeInUse: store.url, firewall: 'old' },
+  }
+  const { names, warnings } = change(project, { 2: last }, 1)
+  t.equal(
+    names,
+    'note-change2 project project note-store2 firewall2 cluster-file2 serve2 rotate-key2 end-change2',
+  )
+  t.match(warnings.at(-1), "the store's password")
+})
+
+t.test('set-up refuses to give up a machine that the cluster cannot spare', async (t) => {
+  t.match(change(grown.project, { 1: A, 2: B }, 3).refusals, [/needs three machines/])
+  t.match(change(ONE, { 9: bare(9) }, 1, 9).refusals, [/restore a backup/])
+  t.match(change(grown.project, { 1: A, 2: B, 3: C }, 3, 3).refusals, [/name a bare machine/])
+  t.match(change(grown.project, { 1: A, 2: B, 9: bare(9, 'system debian 13') }, 3, 9).refusals, [
+    /same version/,
   ])
 })

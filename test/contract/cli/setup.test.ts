@@ -72,6 +72,21 @@ t.test('a wrong option for several machines is refused before any is asked', asy
   t.match(prefix, { code: 2, stderr: 'needs an address' })
 })
 
+t.test('it gives up only one machine, which the project has and can spare', async (t) => {
+  const [noSuccessor, both, only, last, pinned] = await Promise.all([
+    aries(['setup', '--replace', 'root@shop']),
+    aries(['setup', '--replace', 'a', 'b', '--remove', 'c']),
+    aries(['setup', '--remove', 'root@shop', '--yes'], on('debian 13')),
+    aries(['setup', '--replace', 'shop', 'root@new'], on('debian 13')),
+    aries(['list-pinned', '--config', config, 'n1']),
+  ])
+  const usage = { code: 2, stderr: 'one machine up at a time' }
+  t.match([noSuccessor, both], [usage, usage])
+  t.match(only, { stderr: 'is the only machine' })
+  t.match(last, { code: 1, stderr: 'restore a backup' })
+  t.match(pinned, { code: 2, stderr: 'no pushed release' })
+})
+
 t.test('it shows what an image says in place of a shell for root', async (t) => {
   const outcome = await aries(['setup', 'root@shop', '--dry-run'], on('cloud'))
   t.match(outcome, { code: 1, stderr: 'login as the user "ubuntu"' })

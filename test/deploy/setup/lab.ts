@@ -26,7 +26,9 @@ interface ServerInit {
   readonly login?: 'root' | 'sudo'
   /** The jump host. No other machine reaches port 22. */
   readonly behind?: Machine
-  readonly privateAddress?: string
+  readonly privateAddress?: string | undefined
+  /** A dead machine, whose address it gets. */
+  readonly insteadOf?: Machine
 }
 
 /** It has the users root, `deploy` with sudo, and `guest`, who all accept the laptop's key. */
@@ -67,9 +69,16 @@ export class Lab {
     login = 'root',
     behind,
     privateAddress,
+    insteadOf,
   }: ServerInit = {}): Promise<Server> {
     const { work, image } = this.#init
-    const machine = new Machine(work, FIRST_SERVER + this.#servers.length, image)
+    const machine = insteadOf
+      ? new Machine(
+          mkdtempSync(join(work, 'anew-')),
+          Number(insteadOf.address.split('.')[3]),
+          image,
+        )
+      : new Machine(work, FIRST_SERVER + this.#servers.length, image)
     machine.privateAddress = privateAddress
     this.#servers.push(machine)
     const { address, root } = machine

@@ -13,7 +13,7 @@ startSwitch()
 await reachRegistry(run.work)
 t.setTimeout(0)
 for (const name of run.scenarios) {
-  await t.test(name, { timeout: 1_200_000 }, async (t) => {
+  await t.test(name, { timeout: 1_800_000 }, async (t) => {
     const { default: scenario } = await import(`./scenarios/${name}.ts`)
     await scenario(t, await Lab.start(t, run))
   })

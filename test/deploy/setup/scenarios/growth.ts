@@ -1,23 +1,16 @@
 /**
  * One machine with a whole product becomes three under load, on a private network without a common subnet. Then each loses
- * its power. The product's own database is on none of them.
+ * its power, and is replaced. The product's own database is on none of them.
  */
 import type { Test } from 'tap'
 import { startPostgres } from '../../../helpers/postgres.ts'
 import { until } from '../../../helpers/until.ts'
 import { MANIFEST, PACKAGES, productFiles } from '../../product/product.ts'
 import { Records } from '../../product/records.ts'
-import {
-  failsNoRequest,
-  initProduct,
-  isWhole,
-  PSQL,
-  setUp,
-  survivesPowerCut,
-  withJournals,
-} from '../cluster.ts'
+import { failsNoRequest, initProduct, isWhole, PSQL, setUp, withJournals } from '../cluster.ts'
 import type { Lab } from '../lab.ts'
 import { SUBNET, SWITCH_ADDRESS } from '../machine.ts'
+import { replaceEach } from '../replacement.ts'
 
 const VIRTUAL_IP = '203.0.113.100'
 const SCHEDULES = {
@@ -125,14 +118,8 @@ export default async (t: Test, lab: Lab): Promise<void> => {
     t.same(records.takeFailures(), [], 'no order has failed')
     records.site = `http://${VIRTUAL_IP}`
 
-    for (const server of servers) {
-      await isWhole(lab, c)
-      await survivesPowerCut(t, VIRTUAL_IP, server)
-      await records.mustBeInOrder(t)
-      t.match(await laptop.run('aries status'), /one machine: no, because/)
-      await server.boot()
-    }
     await isWhole(lab, c)
+    await replaceEach(t, lab, servers, records)
     const reports = await records.rows<{ due: string }>('SELECT due FROM reports')
     t.ok(
       reports.some(({ due }) => Date.parse(due) > grownMs),
