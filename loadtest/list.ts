@@ -46,6 +46,7 @@ export const BENCHMARKS: readonly (Program & { readonly minutes: number })[] = [
   bench('sizing', 3, 'memory of each process, and the requests that a core of it carries'),
   bench('growth', 7, 'workers that grow unevenly on nodes of unequal memory'),
   bench('start', 5, 'start times, and memory and CPU at rest'),
+  bench('idle', 3, 'memory and CPU of a machine at rest, beside nginx with pm2 (root)'),
   bench('peers', 10, 'start, memory, writes, a crash and moves, beside Rivet and workerd'),
   bench('examples', 1, 'lines of the examples, beside the same as Durable Objects'),
   bench('demo', 5, 'capacity and latency of the demo'),
