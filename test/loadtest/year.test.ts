@@ -7,6 +7,7 @@ import { busyPercentBetween } from '../../loadtest/year/cores.ts'
 import { deal, missingOf, resume, type Turn } from '../../loadtest/year/deck.ts'
 import { readFigures, setupOf, writeFigures } from '../../loadtest/year/figures.ts'
 import { Meter } from '../../loadtest/year/meter.ts'
+import { ofGuide } from '../../loadtest/year/project.ts'
 import { stopTimeoutMsOf } from '../../loadtest/year/unit.ts'
 import {
   type Play,
@@ -45,6 +46,12 @@ t.test('a round that lacks a row gives no year of its own', async (t) => {
     play(2, 'crash', { rooms: harm(3) }),
   ]
   t.equal(tableOf(plays, ['rooms']).at(-1)![2], '124')
+})
+
+t.test('the manual has the files from which the year makes its cluster', async (t) => {
+  t.match(ofGuide('machine/aries.yaml'), '/var/lib/aries')
+  t.match(ofGuide('config/cluster.yaml'), 'id: n3, host: 10.77.0.3')
+  t.match(ofGuide('config/aries.yaml'), 'store:')
 })
 
 const PLAN = { seed: 7, rounds: 3, programs: PROGRAM_NAMES }
