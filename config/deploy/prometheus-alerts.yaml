@@ -54,7 +54,7 @@ groups:
           summary: "The store of {{ $labels.job }} has had no synchronous standby for {{ $value | humanizeDuration }}"
           description: >-
             New writes are certain to be only on the primary's disk. Bring the standby back, or see
-            "When the store has one copy" in docs/reference/stores.md.
+            "When the store has no standby" in docs/reference/stores.md.
       # A pin or a single machine is a choice, and a dead member has its own alert.
       - alert: AriesCannotLoseMachine
         expr: max by (job, cause) (aries_node_machine_loss_risk{cause=~"monitor|standby|room"}) == 1

@@ -230,7 +230,7 @@ function oneCopyWarnings(
   if (timesMs.length === 0) return []
   const since = new Date(Math.min(...timesMs)).toISOString().slice(0, 19).replace('T', ' ')
   return [
-    `the store has had no synchronous standby since ${since} UTC: new writes are certain to be only on the primary's disk; bring the standby back, or see "When the store has one copy" in docs/reference/stores.md`,
+    `the store has had no synchronous standby since ${since} UTC: new writes are certain to be only on the primary's disk; bring the standby back, or see "When the store has no standby" in docs/reference/stores.md`,
   ]
 }
 
