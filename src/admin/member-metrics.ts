@@ -56,7 +56,7 @@ export const MEMBER_METRICS: MetricTable<GossipDriver> = [
   [
     {
       name: 'aries_gossip_datagrams_total',
-      help: 'Gossip datagrams: sent and received. Of those received: strange (not from an address of the cluster file) and limited (too many from one member) were not decrypted, refused were decrypted but not used.',
+      help: 'Gossip datagrams `sent` and `received`. Of the latter, `strange` (from no address of the cluster file) and `limited` (too many from one member) were not decrypted, and `refused` were not used.',
       kind: 'counter',
       labels: ['what'],
     },
@@ -84,7 +84,7 @@ export const SICKNESS_METRICS: MetricTable<readonly (readonly [id: string, isSic
   [
     {
       name: 'aries_member_sick',
-      help: '1 for each member whose work is much slower or fails much more often than that of other members, until it recovers. All members report it, because a sick member may not answer.',
+      help: '1 for each member that is much slower, or fails much more often, than its peers. All members report it.',
       kind: 'gauge',
       labels: ['member'],
     },
@@ -96,7 +96,7 @@ export const PATH_METRICS: MetricTable<readonly string[]> = [
   [
     {
       name: 'aries_member_bad_path',
-      help: '1 for each node to which the network path from this member is bad, while its other paths are good.',
+      help: '1 for each node to which this member has a bad path, while its other paths are good.',
       kind: 'gauge',
       labels: ['node'],
     },

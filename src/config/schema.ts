@@ -49,7 +49,7 @@ export const configSchema = z
       .union([z.string(), z.array(z.string()).min(1).max(KEYS_MAX)])
       .default('')
       .describe(
-        'Cluster key: at least 16 characters, the same on every member. It authenticates members, and encrypts what they tell each other. Of a list, the first is used and all are accepted. Only members that are all on loopback may have none.',
+        'Cluster key: at least 16 characters, the same on every member. It authenticates members, and encrypts what they tell each other. Of a list, the first is used and all are accepted. It may be empty only while every member is on loopback.',
       ),
     keyFile: z
       .string()

@@ -23,7 +23,7 @@ const SERVING_METRICS: Table = [
   ofUpstreams(
     'gauge',
     'aries_front_upstream_up',
-    '1 while an upstream is healthy, 0 while a health check or its responses mark it unhealthy.',
+    '1 while an upstream is healthy, by its checks and its responses.',
     ({ why }) => (why === undefined ? 1 : 0),
   ),
   ofUpstreams(
@@ -35,13 +35,13 @@ const SERVING_METRICS: Table = [
   ofUpstreams(
     'counter',
     'aries_front_upstream_outs_total',
-    'Times that an upstream became unhealthy, by a health check or its responses.',
+    'Times that an upstream became unhealthy.',
     ({ outs }) => outs,
   ),
   ofUpstreams(
     'counter',
     'aries_front_upstream_out_seconds_total',
-    'Total time that an upstream has been unhealthy, in seconds.',
+    'Time that an upstream has been unhealthy.',
     ({ outMs }) => outMs / 1_000,
   ),
   [
@@ -61,7 +61,7 @@ const SERVING_METRICS: Table = [
   [
     {
       name: 'aries_front_certificate_failures',
-      help: 'Failed attempts in a row to obtain a certificate for the domain by ACME.',
+      help: 'Failed attempts in a row to obtain a certificate by ACME.',
       kind: 'gauge',
       labels: ['domain'],
     },
@@ -116,7 +116,7 @@ const ADDRESS_METRICS: MetricTable<VirtualAddresses> = [
   [
     {
       name: 'aries_front_address_moved_connections_total',
-      help: 'Connections that have moved from this front to another with their address.',
+      help: 'Connections that have left this front with their address.',
       kind: 'counter',
       labels: ['kind'],
     },

@@ -69,7 +69,7 @@ export const NODE_METRICS: MetricTable<NodeFigures> = [
   ),
   counter(
     'aries_node_releases_total',
-    'Sleeping workers that this node has released.',
+    'Sleeping workers that this node has left to the store.',
     (f) => f.releases,
   ),
   counter(
@@ -85,7 +85,7 @@ export const NODE_METRICS: MetricTable<NodeFigures> = [
   ),
   counter(
     'aries_node_takeovers_total',
-    'Workers of dead nodes for which this node found a new owner in the background.',
+    'Workers of dead nodes for which this node found an owner in the background.',
     (f) => f.takeovers,
   ),
   histogram(
@@ -123,19 +123,19 @@ export const NODE_METRICS: MetricTable<NodeFigures> = [
   ),
   gauge(
     'aries_node_copies_ready',
-    'Ready copies of each command on this node.',
+    'Ready copies on this node.',
     (f) => f.commands.map(({ command, ready }) => [{ command }, ready]),
     'command',
   ),
   counter(
     'aries_node_copy_restarts_total',
-    'Copies of each command that have crashed or hung, or have not become ready.',
+    'Copies that have crashed or hung, or have not become ready.',
     (f) => f.commands.map(({ command, restarts }) => [{ command }, restarts]),
     'command',
   ),
   counter(
     'aries_node_copy_hangs_total',
-    'Copies of each command that were killed because they hung.',
+    'Copies that were killed because they hung.',
     (f) => f.commands.map(({ command, hangs }) => [{ command }, hangs]),
     'command',
   ),

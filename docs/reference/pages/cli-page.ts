@@ -5,6 +5,9 @@ import { code, page, quoted, withLinks } from './markdown.ts'
 /** So many commands have these options that the page lists those without them. */
 const USUAL = ['--json', '--admin']
 
+/** Descriptions of arguments that say no more than their names. */
+const OBVIOUS = /^(id|names|URLs) of the (target )?\w+$/
+
 /** Generates `docs/reference/cli.md` from the help texts of commander. `test/promises/names.ts` reads its lists. */
 export function cliPage(): string {
   const program = buildProgram()
@@ -88,7 +91,7 @@ function section(command: Command, shared: readonly Option[]): string[] {
   const example = examples.match(/(?<=\$ ).*/g)?.find((line) => / (--|[<>|]) | ["']/.test(line))
   const items = [
     ...command.registeredArguments
-      .filter((each) => each.name() !== 'class/key')
+      .filter((each) => each.name() !== 'class/key' && !OBVIOUS.test(each.description))
       .map((each) => itemOf(each.name(), help.argumentDescription(each))),
     ...command.options
       .filter((each) => !isShared(each))

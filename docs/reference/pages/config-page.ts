@@ -49,7 +49,7 @@ const STATED_DEFAULT = / (?:Default|Absent): `?(true|false|\d+)`?\.$/
 const DAY_MS = 86_400_000
 
 const SYNTAX = `- Unknown keys are errors, and a member that finds a mistake keeps its last valid configuration. \`aries check\` validates both files.
-- A key that names no type takes a value like its default, or else text. A range without a type is one of integers.
+- A key that names no type takes a value like its default, or else text. A range without a type or unit is one of integers.
 - A *duration* is written \`500ms\`, \`30s\`, \`1h30m\` or \`1d\`, and is at most a day unless its key says otherwise. A *size* is written \`10MB\` (10⁶ bytes each) or \`10MiB\` (2²⁰). A bare number has the unit that ends the name of its key, such as milliseconds for \`timeoutMs\`.
 - \`\${VAR}\` and \`\${VAR:-default}\` are replaced with environment variables. Write \`$\${\` for a literal \`\${\`.
 - Paths are relative to the file that contains them.
@@ -202,7 +202,7 @@ function itemOf([key, schema]: Entry, { parts, pointer }: Nested, isRequired = f
     ['section', 'string'].includes(type) ||
     (fallback && /^(boolean|duration|size|integer)$/.test(type))
   const facts = [
-    !isPlain && type.replace(/^integer(,| (?=from)) ?/, ''),
+    !isPlain && type.replace(/^(integer|duration|size)(,| (?=from)) ?/, ''),
     isRequired ? 'required' : fallback,
   ].filter(Boolean)
   // Editors need these words. On the page, the type says the unit, and the introduction says where paths begin.

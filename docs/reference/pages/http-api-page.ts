@@ -102,7 +102,7 @@ const source = SOURCES.map((file) => readFileSync(new URL(file, import.meta.url)
 /** Generates `docs/reference/http-api.md`: the endpoints of `src/admin/operations.ts` and their response types. */
 export function httpApiPage(): string {
   const byPath = Object.entries(ERRORS_BY_PATH).map(
-    ([part, errors]) => `with \`${part}\`, ${quoted(errors).replace(', ', ' or ')}`,
+    ([part, errors]) => `- \`${part}\`: ${eitherOf(errors)}`,
   )
   return page('Admin API', [
     code(
@@ -112,7 +112,8 @@ curl -H 'content-type: application/json' -d '{"to":"n3"}' http://127.0.0.1:7300/
     ),
     'Every front and node serves this API on its `admin` port, and answers for the whole cluster. The header `aries-partial` lists the nodes whose part is missing. With a cluster key, state, output and changes need [its token](admin.md).',
     'Requests and [responses](#shapes) are JSON, and `{key}` is percent-encoded. A POST needs `content-type: application/json`, which keeps other web pages from sending it. Endpoints that name no result return `{}`.',
-    `Any request can get the [errors](errors.md) ${quoted(COMMON_ERRORS)}; a path ${byPath.join('; ')}.`,
+    `Invalid input gets \`${COMMON_ERRORS[0]}\`, and a request that needs a node or the store can get ${eitherOf(COMMON_ERRORS.slice(1))}. Further [errors](errors.md) follow from the path:`,
+    byPath.join('\n'),
     'The internals have the [endpoints, shapes and fields that Aries uses itself](../internals/admin-api.md).',
     ...endpoints(false),
     ...shapes(SHAPES.map(publicPartOf)),
@@ -130,6 +131,8 @@ export function internalApiPage(): string {
     ]),
   ])
 }
+
+const eitherOf = (codes: readonly string[]): string => quoted(codes).replace(', ', ' or ')
 
 function endpoints(areInternal: boolean): string[] {
   const rows = OPERATION_ROWS.filter(([name]) => INTERNAL.includes(name) === areInternal)

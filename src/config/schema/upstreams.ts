@@ -26,7 +26,7 @@ const entrySchema = z.strictObject({
   priority: integer(0, 15)
     .default(0)
     .describe(
-      'Upstreams above 0 are backups: they get some requests when fewer than 72% of the preferred upstreams are healthy, and all requests when none is.',
+      'Lower numbers are used first. Higher ones are backups, which get some requests when fewer than 72% of the preferred upstreams are healthy, and all requests when none is.',
     ),
   backup: z
     .boolean()

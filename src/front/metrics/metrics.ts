@@ -22,7 +22,7 @@ const METRICS = [
   counter('aries_front_retries_total', 'Attempts after the first.', 'retries'),
   counter(
     'aries_front_responses_cut_total',
-    'Responses that the front cut off before their end: the target failed, a time limit was over, or the front stopped. Includes those of replaced processes. The log has the causes.',
+    'Responses that the front or a replaced process cut off: the target failed, time ran out, or the front stopped. The log has the causes.',
     'responsesCut',
   ),
   counter(
@@ -42,10 +42,10 @@ const METRICS = [
     'Requests that wait for their worker to have an owner.',
     'waiting',
   ),
-  gauge('aries_front_connections', 'Open client connections by protocol.', {
+  gauge('aries_front_connections', 'Open client connections.', {
     protocol: { http: 'connections', websocket: 'sessions', tcp: 'tcpConnections' },
   }),
-  counter('aries_front_connections_total', 'Accepted client connections by protocol.', {
+  counter('aries_front_connections_total', 'Accepted client connections.', {
     protocol: {
       http: 'connectionsTotal',
       websocket: 'sessionsTotal',
@@ -76,11 +76,7 @@ const METRICS = [
     direction: { in: 'bytesIn', out: 'bytesOut' },
   }),
   gauge('aries_front_owners', 'Workers whose owner the front has cached.', 'owners'),
-  counter(
-    'aries_front_resolves_total',
-    'Times that the front asked a node for the owner of a worker.',
-    'resolves',
-  ),
+  counter('aries_front_resolves_total', 'Lookups of the owner of a worker.', 'resolves'),
   gauge(
     'aries_front_ring_shards',
     "Running shards that use io_uring. The others use Node's sockets.",
@@ -228,7 +224,7 @@ export const ROUTES = rowKind(
   [
     counter(
       'aries_front_route_requests_total',
-      `Answered requests of each route by status class. A route is named by its host and path. The first ${METERED_ROUTES_MAX} routes have their own values; all others share \`(others)\`.`,
+      `Answered requests by status class. A route is named by its host and path. Routes beyond the first ${METERED_ROUTES_MAX} share \`(others)\`.`,
       BY_CODE,
     ),
     counter(
@@ -244,7 +240,7 @@ export const ROUTES = rowKind(
     gauge('aries_front_route_requests_in_flight', 'Requests in flight.', 'inFlight'),
     gauge(
       'aries_front_route_requests_queued',
-      'Requests that wait in the front because every target is full, or for `latencyTargetMs`.',
+      'Requests that wait because every target is full, or for `latencyTargetMs`.',
       'queued',
     ),
     counter(
@@ -280,7 +276,7 @@ export const ROUTES = rowKind(
     counter('aries_front_route_retries_total', 'Attempts after the first.', 'retries'),
     counter(
       'aries_front_route_redispatches_total',
-      'Attempts after the first that went to another target than the previous attempt.',
+      'Retries that went to another target.',
       'redispatches',
     ),
     ...OPTIONS.flatMap(({ routeCounters = [] }) => routeCounters.map((each) => counter(...each))),
@@ -300,12 +296,12 @@ export const TARGETS = rowKind(
   [
     counter(
       'aries_front_target_attempts_total',
-      `Attempts to send a request or a raw connection to each target. A target is a node or an upstream. The first ${METERED_TARGETS_MAX} targets have their own values; all others share \`(others)\`.`,
+      `Attempts to send a request or raw connection to a node or upstream. Targets beyond the first ${METERED_TARGETS_MAX} share \`(others)\`.`,
       'attempts',
     ),
     counter(
       'aries_front_target_responses_total',
-      'Responses of each target by status class, including responses that were dropped to try another target.',
+      'Responses by status class, including those that were dropped for a retry.',
       BY_CODE,
     ),
     counter(

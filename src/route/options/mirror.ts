@@ -35,7 +35,7 @@ export const mirror = routeOption({
   counters: [
     [
       'aries_front_mirrored_total',
-      'Copies of requests sent to a `mirror`: `answered`, `failed`, or `dropped` (body too large, or too many in flight).',
+      'Requests sent to a `mirror`: `answered`, `failed`, or `dropped` (body too large, or too many in flight).',
       { outcome: { answered: 'copiesAnswered', failed: 'copiesFailed', dropped: 'copiesDropped' } },
     ],
   ],
