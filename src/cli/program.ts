@@ -222,8 +222,8 @@ It checks first, and can always run again: docs/reference/setup.md.`)
     .option('--cert <file>', 'accept HTTPS with this certificate and its chain (PEM)')
     .option('--key <file>', 'private key of the certificate (PEM)')
     .notes(`
-Runs one front in the foreground. It prints the address of its admin API, for \`aries upstreams\` and
-the other commands. For more than one route, use a configuration: docs/guides/load-balancing.md.`)
+Runs one front in the foreground, and prints the address of its admin API for the other commands.
+For more than one route, use a configuration: docs/guides/load-balancing.md.`)
     .example('aries proxy :8080 http://127.0.0.1:3000 http://127.0.0.1:3001')
     .runs(async () => (await frontCode(() => import('./members/proxy.ts'))).proxy)
   command(program, 'watch-postgres', 'take out a server of PostgreSQL whose link makes writes late')
@@ -274,10 +274,9 @@ function addReading(program: AriesCommand): void {
     )
     .addOption(JSON_OPTION)
     .notes(`
-Also checks, as the current user on this machine, that certificates are readable, that the store file
-is writable, and that each module of a task or worker loads. Lists the routes in the order in which they
-match, and warns about routes that can never match. With the Debian package, \`sudo aries check\` checks
-/etc/aries/aries.yaml as the user of the service.`)
+Also checks that the current user can read the certificates and write the store file, and that each
+module loads. Lists the routes in order, and warns about those that can never match. With the Debian
+package, \`sudo aries check\` checks /etc/aries/aries.yaml as the user of the service.`)
     .example('aries check --config /etc/aries/aries.yaml')
     .runs(async () => (await import('./check/check.ts')).check)
   command(program, 'hash-password', 'print the hash of a password, for `auth.basic` of a route')
@@ -350,7 +349,7 @@ Without --all, shows the open workers. The first request to a worker opens it. -
     .addArgument(workerArgument())
     .argument('[statement]', 'what to read (default: the tables and indexes)')
     .notes(`
-The statement runs on a copy in this process, so it cannot change or delay the worker.`)
+The statement runs on a snapshot in this process, so it cannot change or delay the worker.`)
     .example('aries sql shop/paris "SELECT count(*) FROM orders"')
     .runs(async () => (await import('./checkpoints/sql.ts')).sql)
   reading(program, 'top', 'watch members and workers live')
@@ -435,8 +434,8 @@ request begins a new worker. To keep the state, run \`aries checkpoint\` first.`
     )
     .addOption(FINISH_TIMEOUT)
     .notes(`
-Every member receives and checks the release. If one objects, or the release fails its trial, the cluster
-keeps the release that it has. Ctrl-C undoes the push. Machines opt in: see docs/reference/releases.md.
+The cluster keeps its release if a member objects, the trial fails, or you press Ctrl-C.
+Machines opt in: see docs/reference/releases.md.
 With --force --trial 0, all nodes switch at once, and running turns get 5 s.`)
     .example('aries push', 'aries push --dry-run', 'aries push --force --trial 0')
     .runs(async () => (await import('./deploy/push.ts')).push)
@@ -469,8 +468,7 @@ All nodes switch at once. Slow turns finish, unless their class hangs. With --fo
     )
     .addOption(FINISH_TIMEOUT)
     .notes(`
-New processes load the modules, and the workers move into them while they serve. No request is lost.
-New tasks serve when the workers of all nodes have the new code. If another deploy runs, it waits for it.
+Workers move into new processes while they serve, and tasks follow. It waits for a running deploy.
 
 Without a trial, one worker of each class moves first, on one node after another, and then all others.
 With a trial, a twentieth of the workers gets the new code first, then all work.
@@ -488,11 +486,10 @@ See docs/reference/deploys.md.`)
     .option('--dry-run', 'only check that the members would start again')
     .option('--command <name>', 'replace the copies of this command, and restart no member')
     .notes(`
-For a new version of Aries or Node.js, or settings that need a restart. The installed version checks the
-configuration of each member first, and if it refuses one, none is touched. Each node is drained, and
-must be ready again before the next one restarts. Ctrl-C cancels and leaves the current node in use.
-Workers that no other node can take stay: their clients stay connected and wait until the node is back.
-A front hands its listening sockets to a new process, and its clients move to that process: see
+For a new version of Aries or Node.js, or settings that need a restart. If the installed version refuses
+the configuration of a member, none is touched. Nodes are drained and restarted one by one. Ctrl-C
+leaves the current node in use. Workers that no other node can take stay; their clients wait, connected.
+A front hands its listening sockets and its clients to a new process: see
 docs/reference/front-restart.md. One with virtual IPs is drained first, if another can take them.`)
     .example('aries restart n1 f1')
     .runs(async () => (await import('./restart.ts')).restart)
@@ -539,7 +536,7 @@ or reads the first line of the standard input. Linked folders and your own datab
     .addOption(
       new Option(
         '--pending <choice>',
-        'what becomes of the alarms and unfinished jobs in the store: run after a renaming, drop for a copy',
+        'what becomes of the alarms and unfinished jobs in the store: run after a renaming, drop for a clone',
       ).choices(['run', 'drop']),
     )
     .addOption(JSON_OPTION)
@@ -558,9 +555,8 @@ If the store has alarms or unfinished jobs, the command needs --pending.`)
     .addOption(MAP)
     .option('--force', 'continue although members are away; they cannot come back with the old key')
     .notes(`
-Installs the new key on all members, switches all members to it, and then removes the old key. Every
-member needs its key in a key file (\`keyFile:\` in the configuration). If the command is
-interrupted, run it again.`)
+Installs the new key, switches to it, and then removes the old key. Every member needs a \`keyFile\`.
+If the command is interrupted, run it again.`)
     .example('aries keys rotate')
     .runs(async () => (await import('./keys.ts')).keysRotate)
   reading(program, 'drain', 'move all workers off a node, or all virtual IPs off a front')
@@ -571,8 +567,8 @@ Nothing new is placed there until \`aries undrain\`. The connections of a front 
 as far as they can: see docs/reference/high-availability.md. The drain of a node waits
 for running responses, and exits with 1 if it had to cut some: see docs/reference/running-work.md.
 
---force is for a member that is too sick to hand anything over. Its peers take its workers or addresses as
-after a crash, so running requests fail, jobs start again, and most connections close. Ask a healthy member.`)
+--force is for a member that is too sick to hand anything over. Running requests then fail, jobs start
+again, and most connections close. Ask a healthy member.`)
     .option('--force', 'take everything from the member without its help, as a failover does')
     .example('aries drain n2', 'aries drain f1', 'aries drain --force n2')
     .runs(async () => (await import('./node-commands.ts')).drain)
@@ -650,9 +646,9 @@ function addJobs(program: AriesCommand): void {
     .option('--detach', 'print the id of the job and do not wait for it')
     .option('--no-input', 'do not pass on standard input')
     .notes(`
-Prints the output of the job and exits with its exit code, or with 128 + the number of the signal that
-ended it. Ctrl-C ends the job; a second Ctrl-C detaches from it. The job continues when the terminal is
-closed. Standard input is passed on when it is a pipe or a file. See docs/reference/jobs.md.
+Prints the output of the job, and exits with its code, or with 128 + its signal. Ctrl-C ends the job; a
+second one detaches. The job outlives the terminal. Input from a pipe or a file is passed on.
+See docs/reference/jobs.md.
 
 A command after \`--\` runs in the current release. On a terminal it is a console, which ends with the
 terminal. See docs/reference/runs.md.`)
@@ -671,9 +667,8 @@ terminal. See docs/reference/runs.md.`)
     .option('--follow', 'continue with new lines; for a job, until it ends')
     .option('--tail <n>', 'print only the last n lines', countOption(1_000_000))
     .notes(`
-Prints what the code of workers and tasks wrote with console.log and the like, with its time, node and
-request id. Without a name, prints everything. Nodes keep the latest lines in memory, so a restarted node
-has none from before. The log of the node also has them.`)
+Each line has its time, node and request id. Without a name, prints everything. Nodes keep the latest
+lines in memory until they restart, and also write them to their log.`)
     .example('aries logs counter/a --follow', 'aries logs 0f3a9c21d4 --follow --tail 20')
     .action(async (name, options) => {
       const asked = [name, options.class, options.task, options.command]
