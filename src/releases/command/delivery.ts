@@ -1,8 +1,18 @@
 /** Brings a release to the members, and has them check it. Nothing that clients meet changes yet. */
 import { Readable } from 'node:stream'
 import { buffer } from 'node:stream/consumers'
+import { setImmediate as nextTurn } from 'node:timers/promises'
 import { bytes, count } from '../../admin/text.ts'
-import { bytesOf, changesOf, contentsOf, type Manifest, refuse } from '../shared/manifest.ts'
+import { parseJson } from '../../base/json.ts'
+import {
+  bytesOf,
+  changesOf,
+  contentsOf,
+  type FileChanges,
+  type Manifest,
+  refuse,
+} from '../shared/manifest.ts'
+import { patchOf } from '../shared/manifest-patch.ts'
 import { LONG_STEP_MS, type Offer } from '../shared/steps.ts'
 import type { Tools } from './change-terms.ts'
 import type { Reached } from './cluster.ts'
@@ -18,8 +28,9 @@ export class Delivery {
   sentBytes = 0
   readonly #staging: Staging
   readonly #tools: Tools
-  /** Of the release that was accepted when the change began. */
-  #before: Manifest | undefined
+  /** The manifest of the release that was accepted when the change began. */
+  #before: Buffer | undefined
+  #patch: Buffer | undefined
 
   constructor(staging: Staging, tools: Tools) {
     this.#staging = staging
@@ -27,9 +38,10 @@ export class Delivery {
   }
 
   async deliver(): Promise<void> {
-    const { release, packed } = this.#staging.plan
+    const { release, packed, edits } = this.#staging.plan
     const { remark, signal } = this.#tools
-    this.#before = await this.#manifestOf(this.#staging.cluster.ledger.accepted)
+    // `aries env` changes no file.
+    if (!edits) this.#before = await this.#manifestOf(this.#staging.cluster.ledger.accepted)
     const deliver = async (member: Reached): Promise<void> => {
       if (packed) return this.#send(member, packed)
       const { warning } = await member.client.call('fetch', this.#staging.push, NO_TIME_LIMIT)
@@ -53,10 +65,11 @@ export class Delivery {
     if (packed) remark(`sent ${bytes(this.sentBytes)} to ${count(machines.size, 'machine')}`)
   }
 
-  async #send({ client }: Reached, { folder, manifest, text, rewritten }: Packed): Promise<void> {
+  async #send(member: Reached, { folder, manifest, text, rewritten }: Packed): Promise<void> {
+    const { client } = member
     const { push } = this.#staging
     const { signal } = this.#tools
-    const { missing = [] } = await client.read<Offer>(client.stream('offer', push, text))
+    const { missing = [] } = await this.#offer(member, text)
     if (missing.length === 0) return
     signal.throwIfAborted()
     const entries = missing.map((i) => manifest.entries[i]!)
@@ -68,22 +81,35 @@ export class Delivery {
     this.sentBytes += bytesOf(entries)
   }
 
+  async #offer({ client, state }: Reached, text: Buffer): Promise<Offer> {
+    const { push, cluster } = this.#staging
+    const base = cluster.ledger.accepted
+    if (this.#before && base && state.knowsPatches && state.releases.includes(base)) {
+      this.#patch ??= patchOf(this.#before, text)
+      if (this.#patch.length < text.length) {
+        const offer = await client.read<Offer>(
+          client.stream('offer', { ...push, base }, this.#patch),
+        )
+        if (!offer.lacksBase) return offer
+      }
+    }
+    return client.read<Offer>(client.stream('offer', push, text))
+  }
+
   async check(): Promise<void> {
     const { members, ledger } = this.#staging.cluster
     const { remark, confirm, signal } = this.#tools
-    const { release, packed, commit } = this.#staging.plan
+    const { packed, commit } = this.#staging.plan
     // A running member of 0.9.0 expects `knowsPushCommands`.
     const input = { ...this.#staging.push, isRollback: !packed, knowsPushCommands: true }
     const check = ({ client }: Reached) => client.call('check', input, LONG_STEP_MS)
-    const before = this.#before
-    const [findings, after] = await Promise.all([
+    const [findings, changes] = await Promise.all([
       this.#staging.cluster.some(members, check, { judges: true }),
-      packed?.manifest ?? this.#manifestOf(release),
+      this.#changes(),
     ])
     this.#staging.findings = findings
     const all = [...findings.values()]
-    for (const line of changeLines(findings, before && after && changesOf(before, after)))
-      remark(line)
+    for (const line of changeLines(findings, changes)) remark(line)
     signal.throwIfAborted()
     // The release is the one that runs.
     if (this.#staging.plan.edits) return
@@ -105,15 +131,27 @@ export class Delivery {
       refuse('the change was not confirmed at the prompt, so the command stops')
   }
 
-  async #manifestOf(release: string | undefined): Promise<Manifest | undefined> {
+  /** This takes a while in a large project, so it runs while the members check the release. Undefined: the changes are not known. */
+  async #changes(): Promise<FileChanges | undefined> {
+    const { release, packed } = this.#staging.plan
+    const parsed = (text: Buffer | undefined) => parseJson(String(text)) as Manifest | undefined
+    await nextTurn()
+    packed?.remember()
+    const before = parsed(this.#before)
+    const after = before && (packed?.manifest ?? parsed(await this.#manifestOf(release)))
+    return before && after && changesOf(before, after)
+  }
+
+  async #manifestOf(release: string | undefined): Promise<Buffer | undefined> {
     if (release === undefined) return undefined
+    const { plan, cluster } = this.#staging
     try {
-      const text = await buffer(
-        await this.#staging.cluster.members[0]!.client.stream('manifest', { release }),
+      return (
+        plan.packed?.keptManifestOf(release) ??
+        (await buffer(await cluster.members[0]!.client.stream('manifest', { release })))
       )
-      return JSON.parse(text.toString()) as Manifest
     } catch {
-      // It serves only to list the changed files.
+      // It serves only to list the changed files, and to shorten the offer.
       return undefined
     }
   }

@@ -4,19 +4,23 @@ import * as fs from 'node:fs'
 import { dirname, join, posix, relative, resolve, sep } from 'node:path'
 import ignore, { type Ignore } from 'ignore'
 import { readTextSync } from '../../base/text.ts'
+import { VERSION } from '../../base/version.ts'
+import { FileMemo, isLarge } from '../shared/file-memo.ts'
 import {
   checkLimits,
+  checkManifest,
   type Entry,
   isInterpreterLink,
   type Manifest,
   nameOf,
-  parseManifest,
+  orderOf,
   refuse,
 } from '../shared/manifest.ts'
 import { FOLDER_MARK } from '../shared/project-folder.ts'
+import { ProjectCache } from './project-cache.ts'
 import { isOwn, isWithin, type ProjectSettings } from './project-settings.ts'
 import { KeySearch, secretByName } from './secrets.ts'
-import { SparePackages } from './spare-packages.ts'
+import { type Mentions, SparePackages } from './spare-packages.ts'
 import { isVenvProgram, relocatedScript } from './venv.ts'
 
 export const IGNORE_FILE = '.ariesignore'
@@ -32,6 +36,8 @@ const ALWAYS_LEFT_OUT: readonly (readonly [RegExp, string])[] = [
 /** The reasons to leave a file out that also hold for its other names. */
 const SECRET = ['secrets', 'a key']
 const BUFFER_BYTES = 1024 ** 2
+/** See `FileMemo`. It takes about 20 ms. */
+const RECHECKED_BYTES = 4 * 1024 ** 2
 
 export interface Packed {
   readonly release: string
@@ -41,18 +47,35 @@ export interface Packed {
   readonly leftOut: readonly (readonly [path: string, why: string])[]
   /** By path: the contents that differ from those in the folder. */
   readonly rewritten: ReadonlyMap<string, Buffer>
+  /** The manifest of an earlier release, if this computer has kept it. */
+  keptManifestOf(release: string): Buffer | undefined
+  /** Lets the next push skip the files that stay the same. */
+  remember(): void
 }
+
+/** A file that no rule leaves out, and that has no key. `inode`: only for the project's own files that have several names. */
+type Found = readonly [
+  kind: 'file' | 'program',
+  bytes: number,
+  content: string,
+  mentions?: Mentions | undefined,
+  inode?: string | undefined,
+]
 
 /** `keys`: files that contain a cluster key are left out. Throws `ARIES_E_RELEASE_REFUSED`. */
 export function pack(settings: ProjectSettings, keys: readonly string[]): Packed {
   const pathOf = (file: string): string => slashed(relative(settings.folder, file))
   const named = new Map(Array.from(settings.leftOut, ([file, why]) => [pathOf(file), why]))
-  const rules = ignoreRulesIn(settings.folder)
+  const ignoreText = ignoreTextIn(settings.folder)
+  const rules = ignoreRulesOf(ignoreText)
   const whyLeftOut: WhyLeftOut = (path, isFolder) =>
     rules.ignores(isFolder ? `${path}/` : path) ? IGNORE_FILE : named.get(path)
   const folder = fs.realpathSync.native(settings.folder)
   const packages = new SparePackages(folder, settings)
-  const walk = new Walk(folder, whyLeftOut, new KeySearch(keys), packages)
+  const cache = ProjectCache.of(folder)
+  const terms = JSON.stringify([VERSION, keys, packages.terms, ignoreText, [...named]])
+  const memo = new FileMemo<Found>(terms, cache?.memoFile, RECHECKED_BYTES)
+  const walk = new Walk(folder, whyLeftOut, new KeySearch(keys), packages, memo)
   for (const [file, why] of settings.leftOut) if (SECRET.includes(why)) walk.noteSecret(file, why)
   const { entries, leftOut, rewritten } = walk.run()
   const config = pathOf(settings.configFile)
@@ -62,10 +85,21 @@ export function pack(settings: ProjectSettings, keys: readonly string[]): Packed
   const hasMap = entries.some(([path]) => path === map)
   const { linked } = settings
   for (const path of linked) addFoldersAbove(path, entries)
-  const paths = { config, ...(hasMap && { map }), ...(linked.length > 0 && { linked }) }
-  const text = Buffer.from(JSON.stringify({ ...paths, entries }))
-  const release = nameOf(text)
-  return { release, folder, manifest: parseManifest(text, release), text, leftOut, rewritten }
+  const paths = { config, ...(map && hasMap && { map }), ...(linked.length > 0 && { linked }) }
+  const manifest = checkManifest({ ...paths, entries })
+  const text = Buffer.from(JSON.stringify(manifest))
+  return {
+    release: nameOf(text),
+    folder,
+    manifest,
+    text,
+    leftOut,
+    rewritten,
+    keptManifestOf: (release) => cache?.manifestOf(release),
+    remember() {
+      if (isLarge(entries)) cache?.save(memo, text)
+    },
+  }
 }
 
 /** The link to a linked folder needs them, also if the project lacks them. */
@@ -88,6 +122,7 @@ class Walk {
   readonly #whyLeftOut: WhyLeftOut
   readonly #keys: KeySearch
   readonly #packages: SparePackages
+  readonly #memo: FileMemo<Found>
   readonly #buffer = Buffer.allocUnsafe(BUFFER_BYTES)
   readonly #entries: Entry[] = []
   readonly #leftOut: [path: string, why: string][] = []
@@ -102,7 +137,14 @@ class Walk {
   #readsMentions = true
   #bytes = 0
 
-  constructor(folder: string, whyLeftOut: WhyLeftOut, keys: KeySearch, packages: SparePackages) {
+  constructor(
+    folder: string,
+    whyLeftOut: WhyLeftOut,
+    keys: KeySearch,
+    packages: SparePackages,
+    memo: FileMemo<Found>,
+  ) {
+    this.#memo = memo
     this.#folder = folder
     this.#whyLeftOut = whyLeftOut
     this.#keys = keys
@@ -162,6 +204,11 @@ class Walk {
     }
     for (const each of found) {
       const path = parent === '' ? each.name : `${parent}/${each.name}`
+      const known = each.isFile() && this.#memo.get(path, `${this.#folder}/${path}`)
+      if (known) {
+        this.#addFile(path, known)
+        continue
+      }
       const secret = secretByName(path)
       if (secret && isOwn(path)) this.noteSecret(join(this.#folder, path), secret)
       const why =
@@ -169,14 +216,14 @@ class Walk {
         secret ??
         ALWAYS_LEFT_OUT.find(([rule]) => rule.test(path))?.[1]
       if (why !== undefined) this.#leftOut.push([path, why])
-      else if (isMisread(join(this.#folder, path)))
+      else if (isMisread(`${this.#folder}/${path}`))
         refuse(
           `the name of ${path} is not in UTF-8, but probably in Latin-1; rename it, as with \`convmv -f latin1 -t utf8\`, or list it in ${IGNORE_FILE} with * for each \ufffd`,
         )
       else if (this.#packages.whySpare(path)) this.#spare.add(path)
       else if (each.isDirectory()) this.#addFolder(path)
       else if (each.isSymbolicLink()) this.#addLink(path)
-      else if (each.isFile()) this.#addFile(path)
+      else if (each.isFile()) this.#addFile(path, this.#read(path))
       else this.#leftOut.push([path, 'no regular file'])
       checkLimits(this.#entries.length, this.#bytes)
     }
@@ -196,42 +243,59 @@ class Walk {
       refuse(`the link ${path} leads out of the project, to ${target}; ${todo}`)
     }
     const targetPath = slashed(relative(this.#folder, target))
-    if (isOwn(path)) this.#packages.readText(targetPath)
+    if (isOwn(path)) this.#packages.note({ names: this.#packages.namesIn(targetPath) })
     this.#packages.readLink(path, targetPath)
     this.#entries.push([path, 'link', 0, slashed(relative(dirname(link), target)) || '.'])
   }
 
-  #addFile(path: string): void {
-    const file = fs.openSync(`${this.#folder}/${path}`, 'r')
+  #addFile(path: string, found: Found | undefined): void {
+    if (!found) {
+      this.#leftOut.push([path, 'contains a key'])
+      return
+    }
+    const [kind, bytes, content, mentions, inode] = found
+    if (mentions && this.#readsMentions) this.#packages.note(mentions)
+    if (inode) this.#inodes.set(path, inode)
+    const script = kind === 'program' ? relocatedScript(join(this.#folder, path)) : undefined
+    if (script) this.#rewritten.set(path, script)
+    const entry: Entry = script
+      ? [path, kind, script.length, createHash('sha256').update(script).digest('hex')]
+      : [path, kind, bytes, content]
+    this.#bytes += entry[2]
+    this.#entries.push(entry)
+  }
+
+  /** Undefined: the file contains a key. */
+  #read(path: string): Found | undefined {
+    const file = `${this.#folder}/${path}`
+    const readMs = Date.now()
+    const opened = fs.openSync(file, 'r')
     try {
-      const { size, mode, nlink } = fs.fstatSync(file)
+      const stats = fs.fstatSync(opened)
+      const { size, mode, nlink } = stats
       checkLimits(this.#entries.length, this.#bytes + size)
       const hash = createHash('sha256')
       const hasKey = this.#keys.inFile(path)
       let chunk = this.#buffer.subarray(0, 0)
       let bytes = 0
       while (bytes < size) {
-        chunk = this.#buffer.subarray(0, fs.readSync(file, this.#buffer))
+        chunk = this.#buffer.subarray(0, fs.readSync(opened, this.#buffer))
         if (chunk.length === 0) break
         bytes += chunk.length
-        if (hasKey(chunk, bytes >= size)) {
-          this.#leftOut.push([path, 'contains a key'])
-          return
-        }
+        if (hasKey(chunk, bytes >= size)) return undefined
         hash.update(chunk)
       }
-      if (this.#readsMentions)
-        this.#packages.readFile(path, chunk.length === bytes ? chunk : undefined)
-      if (nlink > 1 && isOwn(path))
-        this.#inodes.set(path, inodeOf(fs.fstatSync(file, { bigint: true })))
-      const script = mode & 0o100 ? relocatedScript(join(this.#folder, path)) : undefined
-      if (script) this.#rewritten.set(path, script)
-      const content = (script ? createHash('sha256').update(script) : hash).digest('hex')
-      bytes = script?.length ?? bytes
-      this.#bytes += bytes
-      this.#entries.push([path, mode & 0o100 ? 'program' : 'file', bytes, content])
+      const found: Found = [
+        mode & 0o100 ? 'program' : 'file',
+        bytes,
+        hash.digest('hex'),
+        this.#packages.mentionsIn(path, chunk.length === bytes ? chunk : undefined),
+        nlink > 1 && isOwn(path) ? inodeOf(fs.fstatSync(opened, { bigint: true })) : undefined,
+      ]
+      this.#memo.set(path, file, stats, readMs, found)
+      return found
     } finally {
-      fs.closeSync(file)
+      fs.closeSync(opened)
     }
   }
 }
@@ -245,19 +309,25 @@ function inodeOf({ dev, ino }: fs.BigIntStats): string {
   return `${dev} ${ino}`
 }
 
-/** By name in each folder, with the contents of a folder right behind it. */
 function inOrder<T extends readonly [path: string, ...unknown[]]>(list: readonly T[]): T[] {
   return list
-    .map((each) => ({ each, key: each[0].replaceAll('/', '\0') }))
+    .map((each) => ({ each, key: orderOf(each[0]) }))
     .sort((a, b) => (a.key < b.key ? -1 : 1))
     .map(({ each }) => each)
 }
 
 /** The ignore file has the syntax of `.gitignore`, in which the path of a folder ends with a slash. */
 export function ignoreRulesIn(folder: string): Ignore {
+  return ignoreRulesOf(ignoreTextIn(folder))
+}
+
+function ignoreRulesOf(text: string): Ignore {
+  return ignore({ ignorecase: false, allowRelativePaths: true }).add(text)
+}
+
+function ignoreTextIn(folder: string): string {
   const file = join(folder, IGNORE_FILE)
-  const rules = ignore({ ignorecase: false, allowRelativePaths: true })
-  return fs.existsSync(file) ? rules.add(readTextSync(file, 'lines')) : rules
+  return fs.existsSync(file) ? readTextSync(file, 'lines') : ''
 }
 
 function slashed(path: string): string {

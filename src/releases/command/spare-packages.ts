@@ -46,6 +46,12 @@ interface Spare {
   readonly why: string
 }
 
+/** What a file says about the packages that it may load. */
+export interface Mentions {
+  readonly names: readonly string[]
+  readonly hasComputedImport?: boolean
+}
+
 export class SparePackages {
   readonly #folder: string
   /** By their paths in the project. */
@@ -86,7 +92,12 @@ export class SparePackages {
     if (needsBundler) this.#wanted.add('esbuild')
     const names = new Set([...this.#spare.values()].flatMap((each) => each.names))
     this.#mention = mentionOf(Array.from(names, (name) => name.replace(/\W/g, '\\$&')).join('|'))
-    this.#readPackageJson(own, true)
+    this.note({ names: this.#namesInPackageJson(own, true) })
+  }
+
+  /** All that `mentionsIn` depends on, besides the file. */
+  get terms(): string {
+    return this.#spare.size === 0 ? '' : this.#mention.source
   }
 
   /** Why the folder stays out, unless it turns out to be needed. */
@@ -94,24 +105,33 @@ export class SparePackages {
     return this.#spare.get(path)?.why
   }
 
-  /** Notes which packages a file that travels may load. `content`: all of it, if the caller has that. */
-  readFile(path: string, content: Buffer | undefined): void {
-    if (this.#spare.size === 0) return
+  /** Undefined: none. `content`: all of the file, if the caller has that. */
+  mentionsIn(path: string, content: Buffer | undefined): Mentions | undefined {
+    if (this.#spare.size === 0) return undefined
     const isOfProject = isOwn(path)
     const isCode = CODE.test(path)
     const isPackageJson = basename(path) === 'package.json'
     const isSetting = isOfProject && SETTINGS_AND_SCRIPTS.test(path) && !LOCK_FILE.test(path)
-    if (!isCode && !isPackageJson && !isSetting) return
+    if (!isCode && !isPackageJson && !isSetting) return undefined
     const file = join(this.#folder, path)
-    if (!content && statSync(file).size > TEXT_BYTES_MAX) return
+    if (!content && statSync(file).size > TEXT_BYTES_MAX) return undefined
     const bytes = content ?? readFileSync(file)
-    if (isPackageJson) this.#readPackageJson(parsed(decodeText(bytes)), isOfProject)
-    else if (isCode) {
-      const text = bytes.toString('latin1')
-      this.#hasComputedImport ||=
-        isOfProject && (COMPUTED_IMPORT.test(text) || RENAMED_REQUIRE.test(text))
-      this.readText(text)
-    } else this.readText(decodeText(bytes).replace(/(?:"\$schema":|#:schema) *\S+/, ''))
+    const text = isCode ? bytes.toString('latin1') : decodeText(bytes)
+    const names = isPackageJson
+      ? this.#namesInPackageJson(parsed(text), isOfProject)
+      : this.namesIn(isCode ? text : text.replace(/(?:"\$schema":|#:schema) *\S+/, ''))
+    const hasComputedImport =
+      isCode && isOfProject && (COMPUTED_IMPORT.test(text) || RENAMED_REQUIRE.test(text))
+    // A part of a text keeps all of that text in memory.
+    return names.length > 0 || hasComputedImport
+      ? { names: structuredClone(names), ...(hasComputedImport && { hasComputedImport }) }
+      : undefined
+  }
+
+  /** Call it for each file that travels. */
+  note({ names, hasComputedImport = false }: Mentions): void {
+    for (const name of names) this.#wanted.add(name)
+    this.#hasComputedImport ||= hasComputedImport
   }
 
   /** pnpm installs an alias, such as `"schema": "npm:zod"`, as a link to the one copy of its package. */
@@ -120,9 +140,9 @@ export class SparePackages {
     if (name !== undefined && name !== 'aries') this.#spare.get(target)?.names.push(name)
   }
 
-  readText(text: string): void {
-    for (const [, quoted, inBackticks, inPath] of text.matchAll(this.#mention))
-      this.#wanted.add((quoted ?? inBackticks ?? inPath)!)
+  namesIn(text: string): string[] {
+    const matches = text.matchAll(this.#mention)
+    return [...new Set(matches.map(([, quoted, ticked, inPath]) => (quoted ?? ticked ?? inPath)!))]
   }
 
   /** Those of the paths that the files read so far may load. Their own files may need further packages. */
@@ -140,7 +160,7 @@ export class SparePackages {
     )
   }
 
-  #readPackageJson(json: PackageJson, isOfProject: boolean): void {
+  #namesInPackageJson(json: PackageJson, isOfProject: boolean): string[] {
     const { dependencies, optionalDependencies, peerDependencies, peerDependenciesMeta } = json
     const declared = keysOf(
       dependencies,
@@ -149,10 +169,12 @@ export class SparePackages {
       peerDependenciesMeta,
     )
     const forDevelopment = isOfProject ? keysOf(json.devDependencies) : []
-    for (const name of [...declared, ...forDevelopment.filter((each) => !TOOLS.includes(each))])
-      this.#wanted.add(name)
-    // An entry of `imports` may stand for a package.
-    this.readText(JSON.stringify(json.imports ?? ''))
+    return [
+      ...declared,
+      ...forDevelopment.filter((each) => !TOOLS.includes(each)),
+      // An entry of `imports` may stand for a package.
+      ...this.namesIn(JSON.stringify(json.imports ?? '')),
+    ]
   }
 
   /** The package with all that it depends on, as Node finds them. A package may come under several names. */

@@ -28,6 +28,7 @@ const BYTES = { 'content-type': 'application/octet-stream' }
 const inputSchema = z.object({
   token: z.string().max(100).default(''),
   release: z.string().default(''),
+  base: z.string().optional(),
   version: z.number().default(0),
   ledger: ledgerSchema.optional(),
   terms: termsSchema.optional(),
@@ -99,14 +100,15 @@ const JSON_STEPS: {
 const STREAM_STEPS: Readonly<
   Record<
     StreamStep,
-    (follower: Follower, release: string, body: IncomingMessage) => Promise<RawAnswer>
+    (follower: Follower, input: Input, body: IncomingMessage) => Promise<RawAnswer>
   >
 > = {
-  offer: async ({ folder, copy }, release, body) =>
-    jsonAnswer(await folder.offer(release, body, copy.record, { worksInRelease: true })),
-  fill: async ({ folder }, release, body) => jsonAnswer(await folder.fill(release, body)),
-  manifest: async ({ folder }, release) => new RawAnswer(folder.manifestOf(release), BYTES),
-  send: async ({ folder }, release, body) => new RawAnswer(folder.contentsOf(release, body), BYTES),
+  offer: async ({ folder, copy }, { release, base }, body) =>
+    jsonAnswer(await folder.offer(release, body, copy.record, { worksInRelease: true, base })),
+  fill: async ({ folder }, { release }, body) => jsonAnswer(await folder.fill(release, body)),
+  manifest: async ({ folder }, { release }) => new RawAnswer(folder.manifestOf(release), BYTES),
+  send: async ({ folder }, { release }, body) =>
+    new RawAnswer(folder.contentsOf(release, body), BYTES),
 }
 
 export async function answerStep(
@@ -127,7 +129,7 @@ export async function answerStep(
   if (OF_THE_LEADER.includes(step)) mustLead(follower, input)
   if (step === 'offer' || step === 'fill')
     endWithCommand(request, () => follower.commands.has(input.token))
-  if (isStream) return STREAM_STEPS[step as StreamStep](follower, input.release, request)
+  if (isStream) return STREAM_STEPS[step as StreamStep](follower, input, request)
   const run: (follower: Follower, input: Input) => unknown = JSON_STEPS[step as keyof Steps]
   return jsonAnswer(await run(follower, input))
 }
@@ -161,6 +163,7 @@ async function stateOf(follower: Follower, asksStore: boolean): Promise<MemberSt
     releases: await follower.folder.releases(),
     knowsPushCommands: true,
     knowsVariables: true,
+    knowsPatches: true,
   }
 }
 

@@ -1,19 +1,24 @@
 /** Does one job on the folder of releases. It is a process of its own, so that requests do not wait for it. */
 import { existsSync, readFileSync, realpathSync } from 'node:fs'
+import { readFile } from 'node:fs/promises'
 import { join, relative } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { toAriesError } from '../../base/errors.ts'
 import { contentsOf, isFile, LIMITS, type Manifest, refuse } from '../shared/manifest.ts'
+import { patched } from '../shared/manifest-patch.ts'
+import type { Offer } from '../shared/steps.ts'
 import { bundledFiles } from './bundled-files.ts'
-import { changedFile, Draft, renewTimes } from './disk.ts'
-import { deleteReleases, readJson } from './room.ts'
+import { changedFile, Draft, prepareSpare, renewTimes } from './disk.ts'
+import { Objects } from './objects.ts'
+import { deleteReleases, readJson, retire } from './room.ts'
 
 /** A larger file is not searched for the names of assets. */
 const SEARCHED_BYTES_MAX = 64 * 1024 ** 2
 
-const [job, folder = '', member = '', ...releases] = process.argv.slice(2)
+const [job, folder = '', folderId = '', member = '', ...releases] = process.argv.slice(2)
 const [release = '', ...oldReleases] = releases
-const draft = new Draft(folder, member, release)
+const objects = new Objects(folder, folderId)
+const draft = new Draft(folder, member, release, objects)
 const input = (): AsyncIterable<Buffer> => process.stdin.iterator({ destroyOnReturn: false })
 
 async function wholeInput(): Promise<Buffer> {
@@ -52,19 +57,32 @@ async function assets(): Promise<string[]> {
   })
 }
 
+async function offerPatch(): Promise<Offer> {
+  const [base, ...old] = oldReleases
+  const patch = await wholeInput()
+  const known = await readFile(join(folder, `${base}.manifest`)).catch(() => undefined)
+  const text = known && patched(known, patch, release)
+  return text ? draft.begin(text, old, true) : { lacksBase: true }
+}
+
 async function work(): Promise<object> {
   try {
     if (job === 'offer' || job === 'offer-stored')
       return draft.begin(await wholeInput(), oldReleases, job === 'offer')
-    if (job === 'verify') return { path: changedFile(folder, release) }
+    if (job === 'offer-patch') return await offerPatch()
+    if (job === 'verify') return { path: changedFile(folder, release, objects) }
+    if (job === 'spare') return { path: await prepareSpare(folder, member, release, objects) }
     if (job === 'assets') return { assets: await assets() }
     if (job === 'fill') await draft.fill(input())
     else if (job === 'renew') renewTimes(folder, release, oldReleases[0]!)
     else if (job === 'discard') draft.discard()
-    else deleteReleases(folder, releases)
+    else {
+      retire(folder, releases)
+      deleteReleases(folder, releases)
+    }
     return {}
   } catch (thrown) {
-    if (!['delete', 'verify', 'assets', 'renew'].includes(job!)) draft.discard()
+    if (!['delete', 'verify', 'assets', 'renew', 'spare'].includes(job!)) draft.discard()
     const { code } = thrown as NodeJS.ErrnoException
     const isFull = code === 'ENOSPC' || code === 'EDQUOT'
     const error = isFull ? new Error(`the disk of ${folder} is full`) : thrown

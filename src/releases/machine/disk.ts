@@ -4,10 +4,14 @@
  * when they are complete and on the disk, so a power cut leaves nothing but a draft.
  */
 import { spawnSync } from 'node:child_process'
-import { createHash } from 'node:crypto'
+import { createHash, randomUUID } from 'node:crypto'
 import * as fs from 'node:fs'
 import { dirname, join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { isLarge, TICK_MS } from '../shared/file-memo.ts'
 import {
+  bytesOf,
+  changesOf,
   codeHashOf,
   type Entry,
   interpretersOf,
@@ -19,7 +23,8 @@ import {
 } from '../shared/manifest.ts'
 import type { Offer } from '../shared/steps.ts'
 import { addOnProblem } from './add-ons.ts'
-import { makeRoom, objectOf, readJson, remove, unless } from './room.ts'
+import type { Objects } from './objects.ts'
+import { hasRoomForSpare, makeRoom, objectOf, readJson, remove, SPARE, unless } from './room.ts'
 
 /** What members need to know of a release without reading its manifest. */
 export interface Summary extends Omit<Manifest, 'entries'> {
@@ -29,11 +34,12 @@ export interface Summary extends Omit<Manifest, 'entries'> {
   readonly interpreters?: readonly string[]
   /** Absent if the release was pushed to 0.7.0 to 0.9.0, where its configuration has chosen the working directory. */
   readonly worksInRelease?: boolean
+  /** The machine keeps a spare folder for the release after it. */
+  readonly isLarge?: boolean
 }
 
 /** A commit of the store waits for all that is being flushed to its disk, so the files are flushed in small parts. */
 const FLUSH_BYTES = 2 * 1024 ** 2
-const CHUNK = Buffer.allocUnsafe(256 * 1024)
 
 interface Progress {
   readonly release: string
@@ -49,9 +55,11 @@ export class Draft {
   readonly #folder: string
   readonly #draft: string
   readonly #release: string
+  readonly #objects: Objects
 
   /** Each member has one draft. */
-  constructor(folder: string, member: string, release: string) {
+  constructor(folder: string, member: string, release: string, objects: Objects) {
+    this.#objects = objects
     this.#folder = folder
     this.#draft = join(folder, `draft-${member}`)
     this.#release = release
@@ -61,46 +69,29 @@ export class Draft {
   begin(text: Buffer, oldReleases: readonly string[], isNew: boolean): Offer {
     const manifest = parseManifest(text, this.#release)
     const target = join(this.#folder, this.#release)
-    if (fs.existsSync(target) && !firstChanged(target, manifest)) return {}
+    if (fs.existsSync(target) && !firstChanged(target, manifest, this.#objects)) return {}
     // A repair does not change what the release has done, or the assets that it has withdrawn would return.
     const worksInRelease = fs.existsSync(target)
       ? readJson<Summary>(`${target}.summary`).worksInRelease === true
       : isNew
     this.discard()
     fs.mkdirSync(join(this.#folder, 'objects'), { recursive: true })
-    const files = new Map(manifest.entries.filter(isFile).map((each) => [objectOf(each), each]))
-    let neededBytes = 0
-    for (const entry of files.values()) {
-      if (isAsPushed(this.#objectOf(entry), entry)) continue
-      // Somebody has edited the file in a release that shares it.
-      fs.rmSync(this.#objectOf(entry), { force: true })
-      neededBytes += entry[2]
-    }
-    makeRoom(this.#folder, neededBytes, { oldReleases, objects: new Set(files.keys()) })
-    fs.mkdirSync(this.#draft)
-    const missing = new Map<string, number>()
-    for (const [i, entry] of manifest.entries.entries()) {
-      const [path, kind, , content] = entry
-      const to = `${this.#draft}/${path}`
-      if (kind === 'folder') fs.mkdirSync(to)
-      else if (kind === 'link') fs.symlinkSync(content, to)
-      else {
-        const object = this.#objectOf(entry)
-        if (!missing.has(object) && !share(object, to)) missing.set(object, i)
-      }
-    }
-    for (const [path, , , target] of linksOf(manifest))
-      fs.symlinkSync(target, `${this.#draft}/${path}`)
+    const absent = startFromSpare(this.#folder, this.#draft, manifest.entries, this.#objects)
+    const lacked = this.#objects.lackedOf(absent)
+    makeRoom(this.#folder, bytesOf(lacked), { oldReleases, entries: manifest.entries })
+    const wanted = new Set(add(this.#draft, absent, this.#objects))
+    const missing = manifest.entries.flatMap((entry, i) => (wanted.has(entry) ? i : []))
+    add(this.#draft, linksOf(manifest), this.#objects)
     const progress = {
       release: this.#release,
       worksInRelease,
-      missing: [...missing.values()],
+      missing,
       done: 0,
     }
     fs.writeFileSync(`${this.#draft}.manifest`, text)
-    if (missing.size === 0) this.#complete(manifest, [], progress)
+    if (missing.length === 0) this.#complete(manifest, [], progress)
     else fs.writeFileSync(`${this.#draft}.progress`, JSON.stringify(progress))
-    return missing.size === 0 ? {} : { missing: progress.missing }
+    return missing.length === 0 ? {} : { missing }
   }
 
   /** Takes the contents of the next missing files. The last of them completes the release. */
@@ -151,10 +142,12 @@ export class Draft {
     const { worksInRelease, hasFlushFailed } = progress
     const { entries, ...paths } = manifest
     const inDraft = ([path]: Entry): string => `${this.#draft}/${path}`
-    const firsts = new Map(arrived.map((entry) => [this.#objectOf(entry), entry]))
+    const firsts = new Map(arrived.map((entry) => [objectOf(entry), entry]))
     for (const entry of entries) {
-      const first = isFile(entry) ? firsts.get(this.#objectOf(entry)) : undefined
-      if (first && first !== entry) share(inDraft(first), inDraft(entry))
+      const first = isFile(entry) ? firsts.get(objectOf(entry)) : undefined
+      // The spare folder may have had an intact copy.
+      if (first && first !== entry && !fs.existsSync(inDraft(entry)))
+        share(inDraft(first), inDraft(entry))
     }
     const interpreters = interpretersOf(entries)
     const summary: Summary = {
@@ -163,23 +156,23 @@ export class Draft {
       addOnProblem: addOnProblem(this.#draft, entries),
       ...(interpreters.length > 0 && { interpreters }),
       ...(worksInRelease && { worksInRelease }),
+      ...(isLarge(entries) && { isLarge: true }),
     }
     fs.writeFileSync(`${this.#draft}.summary`, JSON.stringify(summary))
     const folders = [this.#draft, ...entries.filter(([, kind]) => kind === 'folder').map(inDraft)]
-    for (const folder of folders) fs.chmodSync(folder, 0o555)
+    lock(folders)
     if (hasFlushFailed || !flushFileSystem(this.#draft)) {
       const lists = [`${this.#draft}.manifest`, `${this.#draft}.summary`]
       for (const path of [...arrived.map(inDraft), ...folders, ...lists]) flush(path)
     }
-    for (const [object, entry] of firsts) {
-      unless(['EEXIST', 'EMLINK'], () => fs.linkSync(inDraft(entry), object))
-    }
+    for (const entry of arrived)
+      unless(['EEXIST', 'EMLINK'], () => fs.linkSync(inDraft(entry), this.#objects.pathOf(entry)))
     const target = join(this.#folder, this.#release)
     for (const ending of ['.manifest', '.summary'])
       fs.renameSync(this.#draft + ending, target + ending)
     // Another member of the machine may have been faster.
     if (!fs.existsSync(target)) unless(['ENOTEMPTY'], () => fs.renameSync(this.#draft, target))
-    else if (firstChanged(target, manifest)) this.#repair(target, manifest)
+    else if (firstChanged(target, manifest, this.#objects)) this.#repair(target, manifest)
     flush(this.#folder)
     this.discard()
   }
@@ -193,7 +186,7 @@ export class Draft {
       changed.add(folder)
     }
     for (const entry of entries) {
-      if (isIntact(target, entry, manifest)) continue
+      if (isIntact(target, entry, manifest, this.#objects)) continue
       const [path, kind] = entry
       const [from, to] = [join(this.#draft, path), join(target, path)]
       unlock(dirname(to))
@@ -224,10 +217,104 @@ export class Draft {
       flush(folder)
     }
   }
+}
 
-  #objectOf(entry: Entry): string {
-    return `${this.#folder}/objects/${objectOf(entry)}`
+/**
+ * Makes the spare folder like the release, and reads all its contents. A new link changes the times of a file, so only
+ * with this folder can the next push tell from the times that a file is still as it was read. Resolves with a damaged file.
+ */
+export async function prepareSpare(
+  folder: string,
+  member: string,
+  release: string,
+  objects: Objects,
+): Promise<string | undefined> {
+  const { entries } = readJson<Manifest>(join(folder, `${release}.manifest`))
+  const root = join(folder, `${SPARE}-${member}`)
+  remove(root)
+  try {
+    const absent = startFromSpare(folder, root, entries, objects)
+    if (!hasRoomForSpare(folder, absent)) return undefined
+    add(root, absent, objects)
+    lock(absent.flatMap(([path, kind]) => (kind === 'folder' ? `${root}/${path}` : [])))
+    // Otherwise the next push would wait for it.
+    flushFileSystem(root)
+    await sleep(TICK_MS)
+    const damaged = objects.readAll(root, entries)
+    unless(['ENOTEMPTY'], () => fs.renameSync(root, join(folder, SPARE)))
+    return damaged[0]?.[0]
+  } finally {
+    remove(root)
   }
+}
+
+/** Creates `root`, from the spare folder if there is one, with nothing but intact entries. Returns the other entries. */
+function startFromSpare(
+  folder: string,
+  root: string,
+  entries: readonly Entry[],
+  objects: Objects,
+): readonly Entry[] {
+  unless(['ENOENT'], () => fs.renameSync(join(folder, SPARE), root))
+  if (fs.mkdirSync(root, { recursive: true }) !== undefined) return entries
+  const absent = new Map(entries.map((entry) => [entry[0], entry]))
+  const prune = (parent: string): void => {
+    for (const found of fs.readdirSync(`${root}/${parent}`, { withFileTypes: true })) {
+      const path = parent + found.name
+      const at = `${root}/${path}`
+      const entry = absent.get(path)
+      const isRight =
+        entry !== undefined &&
+        (isFile(entry)
+          ? objects.isAsPushed(at, entry)
+          : entry[1] === 'folder'
+            ? found.isDirectory()
+            : found.isSymbolicLink() && fs.readlinkSync(at) === entry[3])
+      if (isRight) absent.delete(path)
+      else {
+        fs.chmodSync(dirname(at), 0o755)
+        // It throws for a name that is not in UTF-8, which `remove` would pass over.
+        fs.lstatSync(at)
+        remove(at)
+      }
+      if (isRight && found.isDirectory()) prune(`${path}/`)
+    }
+  }
+  try {
+    prune('')
+  } catch {
+    // Somebody has left something in it that this user cannot remove.
+    fs.renameSync(root, join(folder, `trash-${randomUUID()}`))
+    fs.mkdirSync(root)
+    return entries
+  }
+  return [...absent.values()]
+}
+
+/** Returns an entry for each content that the machine lacks. */
+function add(root: string, entries: readonly Entry[], objects: Objects): Entry[] {
+  const missing = new Map<string, Entry>()
+  const writable = new Set<string>()
+  for (const entry of entries) {
+    const [path, kind, , content] = entry
+    const to = `${root}/${path}`
+    const parent = dirname(to)
+    if (!writable.has(parent)) fs.chmodSync(parent, 0o755)
+    writable.add(parent)
+    if (kind === 'folder') fs.mkdirSync(to)
+    else if (kind === 'link') fs.symlinkSync(content, to)
+    else {
+      const object = objects.pathOf(entry)
+      if (!missing.has(object) && !share(object, to)) missing.set(object, entry)
+    }
+  }
+  return [...missing.values()]
+}
+
+/** A change of the mode would have to be flushed, so it is made only where it is needed. */
+function lock(folders: readonly string[]): void {
+  for (const folder of folders)
+    if ((fs.statSync(folder).mode & 0o777) !== 0o555) fs.chmodSync(folder, 0o555)
 }
 
 class ArrivingFile {
@@ -262,9 +349,9 @@ class ArrivingFile {
 }
 
 /** The path of a file of the release that is no longer as it was pushed. */
-export function changedFile(folder: string, release: string): string | undefined {
+export function changedFile(folder: string, release: string, objects: Objects): string | undefined {
   const path = join(folder, release)
-  return firstChanged(path, readJson<Manifest>(`${path}.manifest`))?.[0]
+  return firstChanged(path, readJson<Manifest>(`${path}.manifest`), objects)?.[0]
 }
 
 /**
@@ -273,26 +360,34 @@ export function changedFile(folder: string, release: string): string | undefined
  */
 export function renewTimes(folder: string, release: string, before: string): void {
   const [root, oldRoot] = [join(folder, release), join(folder, before)]
-  const filesOf = (path: string) => readJson<Manifest>(`${path}.manifest`).entries.filter(isFile)
+  const [old, now] = [oldRoot, root].map((path) => {
+    const manifest = readJson<Manifest>(`${path}.manifest`)
+    return { ...manifest, entries: manifest.entries.filter(isFile) }
+  }) as [Manifest, Manifest]
   const secondOf = (path: string): number => Math.floor(fs.statSync(path).mtimeMs / 1_000)
-  const old = new Map(filesOf(oldRoot).map(([path, , , content]) => [path, content]))
-  for (const [path, , , content] of filesOf(root)) {
-    if (old.get(path) === content) continue
-    const oldS = secondOf(old.has(path) ? join(oldRoot, path) : `${oldRoot}.manifest`)
+  const { added, changed } = changesOf(old, now)
+  const isNew = new Set(added)
+  for (const path of [...added, ...changed]) {
+    const oldS = secondOf(isNew.has(path) ? `${oldRoot}.manifest` : join(oldRoot, path))
     const timeS = Math.max(Date.now() / 1_000, oldS + 1)
     if (secondOf(join(root, path)) <= oldS) fs.utimesSync(join(root, path), timeS, timeS)
   }
 }
 
-function firstChanged(root: string, manifest: Manifest): Entry | undefined {
+function firstChanged(root: string, manifest: Manifest, objects: Objects): Entry | undefined {
   const entries = [...linksOf(manifest), ...manifest.entries]
-  return entries.find((entry) => !isIntact(root, entry, manifest))
+  return entries.find((entry) => !isIntact(root, entry, manifest, objects))
 }
 
-function isIntact(root: string, entry: Entry, { linked = [] }: Manifest): boolean {
+function isIntact(
+  root: string,
+  entry: Entry,
+  { linked = [] }: Manifest,
+  objects: Objects,
+): boolean {
   const [path, kind, , content] = entry
   const at = `${root}/${path}`
-  if (isFile(entry)) return isAsPushed(at, entry)
+  if (isFile(entry)) return objects.isAsPushed(at, entry)
   try {
     const stats = fs.lstatSync(at)
     if (kind === 'folder') return stats.isDirectory()
@@ -300,24 +395,6 @@ function isIntact(root: string, entry: Entry, { linked = [] }: Manifest): boolea
     return linked.includes(path) || fs.readlinkSync(at) === content
   } catch {
     return false
-  }
-}
-
-/** Neither its size nor its time shows each edit of a file, so its content is read. */
-function isAsPushed(path: string, [, , bytes, content]: Entry): boolean {
-  let file: number | undefined
-  try {
-    const stats = fs.lstatSync(path, { throwIfNoEntry: false })
-    if (!stats?.isFile() || stats.size !== bytes) return false
-    file = fs.openSync(path, 'r')
-    const hash = createHash('sha256')
-    for (let read = fs.readSync(file, CHUNK); read > 0; read = fs.readSync(file, CHUNK))
-      hash.update(CHUNK.subarray(0, read))
-    return hash.digest('hex') === content
-  } catch {
-    return false
-  } finally {
-    if (file !== undefined) fs.closeSync(file)
   }
 }
 

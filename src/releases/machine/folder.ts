@@ -15,7 +15,7 @@ import {
   symlink,
   writeFile,
 } from 'node:fs/promises'
-import { dirname, join, relative, sep } from 'node:path'
+import { basename, dirname, join, relative, sep } from 'node:path'
 import type { Readable } from 'node:stream'
 import { z } from 'zod'
 import { entryUrl } from '../../base/child-process.ts'
@@ -56,6 +56,7 @@ export class ReleaseFolder {
   readonly id: string
   readonly #member: string
   #draftJob: Promise<unknown> = Promise.resolve()
+  #wantsSpare: 'soon' | 'now' | undefined
 
   constructor(path: string, member = '', id = '') {
     this.path = path
@@ -151,13 +152,13 @@ export class ReleaseFolder {
 
   /**
    * Old releases give way if the disk is too full. `own`: the record of this member, which the disk may not have.
-   * `worksInRelease`: see `Summary`.
+   * `worksInRelease`: see `Summary`. With `base`, `manifest` is a patch for the manifest of that release.
    */
   async offer(
     release: string,
     manifest: Readable,
     own?: MemberRecord,
-    { worksInRelease = false } = {},
+    { worksInRelease = false, base }: { worksInRelease?: boolean; base?: string | undefined } = {},
   ): Promise<Offer> {
     const present = await this.releases()
     const records = await this.#records(own)
@@ -166,7 +167,28 @@ export class ReleaseFolder {
     const age = (name: string): number =>
       newestFirst.includes(name) ? newestFirst.indexOf(name) : newestFirst.length
     const old = present.filter((each) => !needed.includes(each)).sort((a, b) => age(b) - age(a))
-    return this.#onDraft(worksInRelease ? 'offer' : 'offer-stored', release, manifest, old)
+    this.#wantsSpare = 'soon'
+    if (base === undefined)
+      return this.#onDraft(worksInRelease ? 'offer' : 'offer-stored', release, manifest, old)
+    return this.#onDraft('offer-patch', release, manifest, [basename(this.pathOf(base)), ...old])
+  }
+
+  /**
+   * Prepares the folder of the next release, once after each release that this member was offered. The next offer waits
+   * for that, because it would have to do the same. Resolves with a damaged file of the accepted release.
+   */
+  async prepareSpare(ledger: Ledger): Promise<string | undefined> {
+    const { accepted } = ledger
+    const wish = this.#wantsSpare
+    if (!wish || accepted === undefined || !this.has(accepted)) return undefined
+    this.#wantsSpare = undefined
+    // A release that another member is about to give up becomes the spare folder at no cost.
+    const kept = releasesToKeep(ledger)
+    if (wish === 'soon' && (await this.releases()).some((each) => !kept.includes(each)))
+      this.#wantsSpare ??= 'now'
+    else if ((await this.summaryOf(accepted)).isLarge)
+      return (await this.#onDraft<{ path?: string }>('spare', accepted, Buffer.alloc(0))).path
+    return undefined
   }
 
   /** A file of the release that is no longer as it was pushed. */
@@ -259,7 +281,7 @@ export class ReleaseFolder {
   }
 
   #start(job: string, releases: readonly string[], input: Readable | Buffer) {
-    const args = [job, this.path, this.#member, ...releases]
+    const args = [job, this.path, this.id, this.#member, ...releases]
     const child = startProcess(entryUrl('releases/machine/disk-process.ts'), args, input)
     // On Linux, a priority is that of one thread and of those that it starts later.
     if (child.pid !== undefined) lowerPriority(child.pid)

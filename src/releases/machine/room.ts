@@ -5,7 +5,9 @@ import { join } from 'node:path'
 import { type Entry, isFile, type Manifest, RELEASE_NAME, refuse } from '../shared/manifest.ts'
 
 /** The store may be on the same disk. */
-const SPARE_BYTES = 16 * 1024 ** 2
+const RESERVE_BYTES = 16 * 1024 ** 2
+/** A folder like that of a release, from which the next release is made. */
+export const SPARE = 'spare'
 
 /** The name of the file in `objects/` with this content. */
 export function objectOf([, kind, , content]: Entry): string {
@@ -14,19 +16,17 @@ export function objectOf([, kind, , content]: Entry): string {
 
 /**
  * Deletes as few of `oldReleases` as it can. Throws, and deletes none, if even all of them would not make room.
- * `objects`: those that the new release shares.
+ * `entries`: those of the new release.
  */
 export function makeRoom(
   folder: string,
   bytes: number,
-  { oldReleases, objects }: { oldReleases: readonly string[]; objects: ReadonlySet<string> },
+  { oldReleases, entries }: { oldReleases: readonly string[]; entries: readonly Entry[] },
 ): void {
-  const neededBytes = bytes + SPARE_BYTES
-  const freeBytes = (): number => {
-    const { bavail, bsize } = fs.statfsSync(folder)
-    return bavail * bsize
-  }
+  const neededBytes = bytes + RESERVE_BYTES
+  const freeBytes = (): number => freeBytesIn(folder)
   if (neededBytes <= freeBytes()) return
+  const objects = new Set(entries.filter(isFile).map(objectOf))
   // An operator may have deleted the folders of releases, which leaves their contents.
   deleteReleases(folder, [], objects)
   const gainBytes = bytesOnlyIn(folder, oldReleases, objects)
@@ -41,6 +41,16 @@ export function makeRoom(
   refuse(
     `the disk of ${folder} is full: the release needs ${wanted} MB, ${free} MB are free, and old releases have ${gain} MB; make room there, or name what the machines do not need in .ariesignore`,
   )
+}
+
+function freeBytesIn(folder: string): number {
+  const { bavail, bsize } = fs.statfsSync(folder)
+  return bavail * bsize
+}
+
+/** Each entry of a folder may take a block. */
+export function hasRoomForSpare(folder: string, entries: readonly Entry[]): boolean {
+  return freeBytesIn(folder) > RESERVE_BYTES + entries.length * 4_096
 }
 
 /** The size of the contents that no other release has. */
@@ -60,6 +70,19 @@ function bytesOnlyIn(
   }
   for (const object of shared) sizes.delete(object)
   return [...sizes.values()].reduce((sum, size) => sum + size, 0)
+}
+
+/** Keeps the folder of an unused large release as the spare folder, if there is none. */
+export function retire(folder: string, releases: readonly string[]): void {
+  for (const release of releases) {
+    const path = join(folder, release)
+    try {
+      if (readJson<{ isLarge?: boolean }>(`${path}.summary`).isLarge)
+        fs.renameSync(path, join(folder, SPARE))
+    } catch {
+      // It is deleted.
+    }
+  }
 }
 
 /** Deletes the releases, and the contents that no other release has, except for those in `kept`. */

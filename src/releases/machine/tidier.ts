@@ -1,4 +1,5 @@
 /** Keeps the releases that a member needs on its disk, and deletes the others. */
+import type { Logger } from '../../base/log.ts'
 import type { ReleaseFolder } from './folder.ts'
 import type { Sources } from './sources.ts'
 
@@ -6,6 +7,7 @@ import type { Sources } from './sources.ts'
 const RETRY_MS = 20_000
 
 interface Follower {
+  readonly init: { readonly log: Logger }
   readonly folder: ReleaseFolder
   readonly sources: Sources
   readonly staged: { readonly release: string } | undefined
@@ -27,6 +29,18 @@ export class Tidier {
     if (folder.hasDraft) await folder.discardDraft()
     await folder.deleteUnused(sources.copy.record)
     await this.#fetchMigrations()
+    void this.#prepareSpare()
+  }
+
+  async #prepareSpare(): Promise<void> {
+    const { folder, sources, init } = this.#follower
+    // After a failure, the next push takes longer.
+    const path = await folder.prepareSpare(sources.copy.ledger).catch(() => undefined)
+    if (path !== undefined)
+      init.log.warn(
+        { path },
+        'a file of the accepted release is damaged on this machine; push again to restore it, and check the disk',
+      )
   }
 
   /** Otherwise the code that migrated workers need would be lost when the machines are replaced one after another. */

@@ -15,6 +15,8 @@ export const LIMITS = {
 
 export const RELEASE_NAME = /^[\da-f]{16}$/
 const CHUNK_BYTES = 1024 ** 2
+/** A part is empty, `.` or `..`, or has a zero byte. */
+const NO_PLAIN_PATH = /(?:^|\/)\.{0,2}(?:\/|$)|\0/
 const PYTHON = /^(?:python|pypy)[\d.]*t?$/
 
 /** `content` is the SHA-256 of a file, or the target of a link. A folder stands before what it contains. */
@@ -97,7 +99,10 @@ export function checkLimits(entries: number, bytes: number): void {
 export function parseManifest(text: Buffer, name: string): Manifest {
   if (nameOf(text) !== name)
     refuse(`the release is damaged: its list of files does not have the hash ${name}`)
-  const manifest = parseJson(text.toString()) as Manifest | undefined
+  return checkManifest(parseJson(text.toString()) as Manifest | undefined)
+}
+
+export function checkManifest(manifest: Manifest | undefined): Manifest {
   if (!manifest || !Array.isArray(manifest.entries))
     refuse('the release is damaged: the list of files is malformed')
   const kinds = new Map<string, string>([['.', 'folder']])
@@ -111,18 +116,17 @@ export function parseManifest(text: Buffer, name: string): Manifest {
   for (const entry of [...manifest.entries, ...links] as readonly Entry[]) {
     const [path, kind, , content] = entry
     const parent = posix.dirname(path)
-    const isPlain = path.split('/').every((part) => !['', '.', '..'].includes(part))
-    if (!isPlain || path.includes('\0') || kinds.get(parent) !== 'folder')
+    if (NO_PLAIN_PATH.test(path) || kinds.get(parent) !== 'folder')
       refuse(
         `the list of files is damaged: ${path.slice(0, 200)} is not within a folder of the release`,
       )
-    if (Buffer.byteLength(path) > LIMITS.pathBytes)
+    if (path.length * 3 > LIMITS.pathBytes && Buffer.byteLength(path) > LIMITS.pathBytes)
       refuse(
         `the path ${path.slice(0, 200)}… is longer than ${LIMITS.pathBytes} bytes; shorten it, or list it in .ariesignore`,
       )
     if (kinds.has(path)) refuse(`the release is damaged: ${path} is listed twice`)
-    const mayLeave = links.includes(entry) || isInterpreterLink(path, content)
-    if (kind === 'link' && !mayLeave && !staysWithin(parent, content))
+    const mayLeave = kind !== 'link' || links.includes(entry) || isInterpreterLink(path, content)
+    if (!mayLeave && !staysWithin(parent, content))
       refuse(
         `the symbolic link ${path} leads out of the release; replace it with a copy of its target`,
       )
@@ -152,7 +156,7 @@ function staysWithin(parent: string, target: string): boolean {
 }
 
 export function changesOf(before: Manifest, after: Manifest): FileChanges {
-  const [old, now] = [before, after].map(({ entries }) => {
+  const [old, now] = withoutCommon(before.entries, after.entries).map((entries) => {
     const listed = entries.filter(([, kind]) => kind !== 'folder')
     return new Map(listed.map(([path, kind, , content]) => [path, kind + content]))
   }) as [Map<string, string>, Map<string, string>]
@@ -162,6 +166,27 @@ export function changesOf(before: Manifest, after: Manifest): FileChanges {
     changed: paths.filter((path) => old.has(path) && old.get(path) !== now.get(path)),
     removed: [...old.keys()].filter((path) => !now.has(path)),
   }
+}
+
+/** Leaves out most entries that both lists have, in one pass, because manifests are sorted but for a few folders. */
+function withoutCommon(old: readonly Entry[], now: readonly Entry[]): Entry[][] {
+  const [onlyOld, onlyNow]: [Entry[], Entry[]] = [[], []]
+  let [i, j] = [0, 0]
+  while (i < old.length && j < now.length) {
+    const a = old[i]!
+    const b = now[j]!
+    if (a[0] === b[0] && a[1] === b[1] && a[3] === b[3]) {
+      i++
+      j++
+    } else if (orderOf(a[0]) < orderOf(b[0])) onlyOld.push(old[i++]!)
+    else onlyNow.push(now[j++]!)
+  }
+  return [onlyOld.concat(old.slice(i)), onlyNow.concat(now.slice(j))]
+}
+
+/** Sorts by name in each folder, with the contents of a folder right behind it. */
+export function orderOf(path: string): string {
+  return path.replaceAll('/', '\0')
 }
 
 /** The contents of the files one after another. The receiver has the manifest, so they need no frames. */

@@ -69,6 +69,8 @@ export interface MemberState {
   readonly knowsPushCommands?: boolean
   /** Absent: a running member of 0.9.0. */
   readonly knowsVariables?: boolean
+  /** Absent: a running member of 0.9.0, whose `offer` takes only a whole manifest. */
+  readonly knowsPatches?: boolean
 }
 
 /** Names of variables of `aries env`. */
@@ -175,12 +177,17 @@ export interface Steps {
   kept(input: object): { files: readonly string[] }
 }
 
-/** `offer` takes a manifest and returns an `Offer`, `fill` takes the missing files. `manifest` and `send` give both. */
+/**
+ * `offer` takes a manifest, or with `base` a patch for that of another release, and returns an `Offer`. `fill` takes the missing files.
+ * `manifest` and `send` give both.
+ */
 export type StreamStep = 'offer' | 'fill' | 'manifest' | 'send'
 
 export interface Offer {
   /** The indexes of the entries that the machine lacks. Absent: it has the release. */
   readonly missing?: readonly number[]
+  /** The patch is of no use, so the machine needs the whole manifest. */
+  readonly lacksBase?: boolean
 }
 
 interface AdminRequest {
@@ -224,7 +231,7 @@ export class StepClient {
   /** Call another step first, which finds the key that the member has. */
   stream(
     step: StreamStep,
-    query: Partial<OfPush>,
+    query: Partial<OfPush> & { readonly base?: string },
     body: string | Buffer | Readable = '',
   ): Promise<Readable> {
     const path = `${step}?${new URLSearchParams(query).toString()}`

@@ -1,0 +1,114 @@
+import { execFileSync } from 'node:child_process'
+import { hash } from 'node:crypto'
+import * as fs from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { Readable } from 'node:stream'
+import t from 'tap'
+import { changedFile, Draft, prepareSpare } from '../../src/releases/machine/disk.ts'
+import { Objects } from '../../src/releases/machine/objects.ts'
+import { deleteReleases, retire } from '../../src/releases/machine/room.ts'
+import { FileMemo } from '../../src/releases/shared/file-memo.ts'
+import { changesOf, type Entry, nameOf } from '../../src/releases/shared/manifest.ts'
+import { patched, patchOf } from '../../src/releases/shared/manifest-patch.ts'
+
+const root = fs.mkdtempSync(join(tmpdir(), 'aries-large-'))
+t.teardown(() => {
+  execFileSync('chmod', ['-R', 'u+w', root])
+  fs.rmSync(root, { recursive: true })
+})
+
+let seed = 1
+function below(limit: number): number {
+  seed = (seed * 48_271) % 2_147_483_647
+  return seed % limit
+}
+
+const contents = new Map<string, string>()
+function file(path: string, text: string, kind: Entry[1] = 'file'): Entry {
+  contents.set(hash('sha256', text), text)
+  return [path, kind, text.length, hash('sha256', text)]
+}
+
+/** Few names and contents, so that each path has each kind in turn. */
+function anyEntries(parent = '', depth = 3): Entry[] {
+  return ['a', 'a-b', 'b"],[', 'ü'].flatMap((name): Entry[] => {
+    const path = parent + name
+    const choice = below(6)
+    if (choice === 0) return []
+    if (choice === 1) return [[path, 'link', 0, `target${below(2)}`]]
+    if (choice > 3 && depth > 0)
+      return [[path, 'folder', 0, ''], ...anyEntries(`${path}/`, depth - 1)]
+    return [file(path, 'x'.repeat(below(4)), below(2) ? 'file' : 'program')]
+  })
+}
+const anyManifest = () => ({ config: 'c', entries: [...anyEntries(), file('c', `${below(1e6)}`)] })
+
+t.test('a patch and a list of changes are right for any two manifests', async (t) => {
+  for (let i = 0; i < 300; i++) {
+    const [before, after] = [anyManifest(), anyManifest()]
+    const [base, text] = [Buffer.from(JSON.stringify(before)), Buffer.from(JSON.stringify(after))]
+    const files = after.entries.filter(([, kind]) => kind !== 'folder')
+    const old = new Set(before.entries.map(String))
+    const { added, changed } = changesOf(before, after)
+    const expected = files.filter((each) => !old.has(String(each))).map(([path]) => path)
+    if (!patched(base, patchOf(base, text), nameOf(text))?.equals(text)) t.fail(`patch ${i}`)
+    if (String([...added, ...changed].sort()) !== String(expected.sort())) t.fail(`changes ${i}`)
+  }
+  const entries = Array.from({ length: 1_000 }, (_, i) => file(`f${i}`, `${i}`))
+  const base = Buffer.from(JSON.stringify(entries))
+  const text = Buffer.from(JSON.stringify(entries.with(5, file('f5', '')).toSpliced(900, 9)))
+  t.ok(patchOf(base, text).length < 200)
+  t.equal(patched(base.subarray(1), patchOf(base, text), nameOf(text)), undefined)
+})
+
+t.test('a release that is made from the folder of another has only its own entries', async (t) => {
+  const folder = join(root, 'releases')
+  fs.mkdirSync(folder)
+  const objects = () => new Objects(folder, 'id')
+  for (let i = 0; i < 12; i++) {
+    const manifest = { ...anyManifest(), linked: [`uploads${i % 2}`] }
+    const text = Buffer.from(JSON.stringify(manifest))
+    const release = nameOf(text)
+    const draft = new Draft(folder, 'n1', release, objects())
+    const { missing = [] } = draft.begin(text, [], true)
+    t.notOk(fs.existsSync(join(folder, 'spare')))
+    const sent = missing.map((at) => Buffer.from(contents.get(manifest.entries[at]![3])!))
+    await draft.fill(Readable.from(sent))
+    const path = join(folder, release)
+    t.equal(changedFile(folder, release, new Objects(folder, 'reads all')), undefined)
+    t.same(
+      fs.readdirSync(path, { recursive: true, encoding: 'utf8' }).sort(),
+      [...manifest.entries.map(([name]) => name), ...manifest.linked].sort(),
+    )
+    const modes = { folder: 0o555, program: 0o555, file: 0o444, link: undefined }
+    const wrong = manifest.entries.filter(
+      ([name, kind]) => modes[kind] && (fs.statSync(join(path, name)).mode & 0o777) !== modes[kind],
+    )
+    t.same(wrong, [])
+    if (i % 2) await prepareSpare(folder, 'n1', release, objects())
+    else {
+      fs.writeFileSync(`${path}.summary`, '{ "isLarge": true }')
+      retire(folder, [release])
+      deleteReleases(folder, [release])
+    }
+    t.ok(fs.existsSync(join(folder, 'spare')))
+  }
+})
+
+t.test('a file is not remembered while it could change without new times', async (t) => {
+  const path = join(root, 'file')
+  fs.writeFileSync(path, Buffer.alloc(10_000_000))
+  const stats = fs.statSync(path)
+  const isRemembered = (ageMs: number, recheckedBytes = 0): boolean => {
+    const memo = new FileMemo<true>('', undefined, recheckedBytes)
+    memo.set('file', path, stats, stats.ctimeMs + ageMs, true)
+    return memo.get('file', path) === true
+  }
+  t.notOk(isRemembered(-5_000), 'the clock was set back')
+  t.notOk(isRemembered(1), 'the clock has not ticked')
+  t.notOk(isRemembered(100), 'the write may still run')
+  t.ok(isRemembered(5_000))
+  t.notOk(isRemembered(5_000, 20_000_000), 'a program may have mapped it')
+  t.ok(isRemembered(90_000, 20_000_000))
+})
