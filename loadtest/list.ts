@@ -33,6 +33,7 @@ export const BENCHMARKS: readonly (Program & { readonly minutes: number })[] = [
   bench('outage', 2, '10,000 open workers and 5,000 WebSockets while PostgreSQL is away'),
   bench('single', 5, 'how often a failover of PostgreSQL stops a single copy (root)'),
   bench('push', 5, 'pushes and a rollback of a large project, under load (root)'),
+  bench('ssh', 4, 'commands through SSH for small and large projects, beside rsync (root)'),
   bench('application', 1, 'requests to Express as one worker, beside another checkout'),
   bench('long-answers', 14, 'answers of four minutes through a deploy, a drain and a restart'),
   bench('hocuspocus', 2, 'lost edits of a Hocuspocus server in ten deploys'),
