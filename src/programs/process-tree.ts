@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { signalGroup } from '../base/signals.ts'
 import { systemText } from '../base/system-files.ts'
-import { type ProcessEntry, processEntry, runningProcesses } from './processes.ts'
+import { type ProcessEntry, processEntry, runningProcesses, sharedSearch } from './processes.ts'
 
 /** Between two searches of the whole machine, only the known processes are looked at. */
 const POLL = { ms: 20, perSearch: 25 }
@@ -40,9 +40,10 @@ export class ProcessTree {
   async untilGone(onFound: (processes: ProcessEntry[]) => void, stop?: AbortSignal): Promise<void> {
     const runs = ({ pid }: ProcessEntry): boolean => processEntry(pid)?.isRunning === true
     while (!stop?.aborted) {
-      let processes = this.find()
+      let processes = this.find(await sharedSearch())
       // A search misses a process that is started meanwhile by one that then ends.
-      if (processes.length === 0) processes = this.find()
+      if (processes.length === 0) processes = this.find(await sharedSearch())
+      if (stop?.aborted) return
       const isBlind = processEntry(process.pid) === undefined
       if (processes.length === 0 && !(isBlind && signalGroup(this.leader, 0))) return
       onFound(processes)

@@ -1,5 +1,6 @@
 /** Reads the processes of the machine from `/proc/<pid>/stat` (proc(5)), which only Linux has. */
 import { readFileSync } from 'node:fs'
+import { setImmediate as nextTurn } from 'node:timers/promises'
 import { pageBytes } from '../base/resources.ts'
 import { processIds, systemText } from '../base/system-files.ts'
 
@@ -55,6 +56,17 @@ export function runningProcesses(): ProcessEntry[] {
   return processIds()
     .flatMap((pid) => processEntry(pid) ?? [])
     .filter(({ isRunning }) => isRunning)
+}
+
+let search: Promise<ProcessEntry[]> | undefined
+
+/** A search that begins after this call. A deploy ends many programs at once, and each search blocks for milliseconds. */
+export function sharedSearch(): Promise<ProcessEntry[]> {
+  search ??= nextTurn().then(() => {
+    search = undefined
+    return runningProcesses()
+  })
+  return search
 }
 
 function auxiliary(): Uint8Array {

@@ -13,7 +13,7 @@ import { lineEndsProblemIn } from './launch.ts'
 import { listenersAmong } from './listeners.ts'
 import { openPipe } from './pipe.ts'
 import { ProcessTree } from './process-tree.ts'
-import type { ProcessEntry } from './processes.ts'
+import { type ProcessEntry, sharedSearch } from './processes.ts'
 import { recipientsAmong } from './recipients.ts'
 import { Waiting } from './waiting.ts'
 
@@ -207,7 +207,7 @@ export class Program {
 
   /** The returned function gives the signal to each process whose turn has come, and to none twice. */
   async #askerFor({ signal, port }: ProgramStop): Promise<(processes: ProcessEntry[]) => void> {
-    const pids = this.#tree.find().map(({ pid }) => pid)
+    const pids = this.#tree.find(await sharedSearch()).map(({ pid }) => pid)
     const listeners = port ? await listenersAmong(pids, port).catch(() => undefined) : undefined
     const signalled = new Set<number>()
     return (processes) => {
