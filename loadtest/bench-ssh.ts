@@ -44,7 +44,6 @@ const aries = (line: string, input?: string): Step => ({
   run: (project) => project.aries(line.split(' '), input),
 })
 
-/** A line at the start of the list of files, and the packages behind it. */
 async function changeLine(project: RemoteProject): Promise<void> {
   project.fleet.write({ 'name.mjs': `export default '${randomBytes(4).toString('hex')}'\n` })
 }
@@ -209,7 +208,7 @@ await runBenchmark<Options>({
     countOption('--files <n>', 'files of 10 kB in the larger project', 30_000),
     listOption('--only', 'only these parts', PARTS),
   ],
-  rounds: 3,
+  rounds: 2,
   quick: { files: 3_000, rounds: 1 },
   help: 'Each project has a front and a node behind an sshd on loopback. Commands share a connection that is open.',
   run,

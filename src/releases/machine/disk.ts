@@ -360,12 +360,12 @@ export function changedFile(folder: string, release: string, objects: Objects): 
  */
 export function renewTimes(folder: string, release: string, before: string): void {
   const [root, oldRoot] = [join(folder, release), join(folder, before)]
-  const [old, now] = [oldRoot, root].map((path) => {
+  const filesOf = (path: string): Manifest => {
     const manifest = readJson<Manifest>(`${path}.manifest`)
     return { ...manifest, entries: manifest.entries.filter(isFile) }
-  }) as [Manifest, Manifest]
+  }
   const secondOf = (path: string): number => Math.floor(fs.statSync(path).mtimeMs / 1_000)
-  const { added, changed } = changesOf(old, now)
+  const { added, changed } = changesOf(filesOf(oldRoot), filesOf(root))
   const isNew = new Set(added)
   for (const path of [...added, ...changed]) {
     const oldS = secondOf(isNew.has(path) ? `${oldRoot}.manifest` : join(oldRoot, path))
