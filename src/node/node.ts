@@ -350,6 +350,7 @@ export class Node {
       processes: [...this.#parts.oldProcesses.describe(children.infos), ...this.#parts.relay.infos],
       ...(copies.infos.length > 0 && {
         copies: copies.infos,
+        claims: this.#parts.copyLoads.infos,
         copyRequests: this.#copyRequests.inFlight,
       }),
     })
@@ -363,6 +364,7 @@ export class Node {
       members: member.gossip.members(),
       commands,
       classes,
+      copyBytesOn: (id) => this.#parts.copyLoads.bytesOn(id),
       store: sqliteFile(this.#storeUrl) === undefined ? redundancy : 'file',
     })
   }

@@ -19,6 +19,7 @@ import { Admission } from './admission.ts'
 import { Applications } from './applications.ts'
 import { Claimant } from './commands/claimant.ts'
 import { Copies } from './commands/copies.ts'
+import { CopyLoads } from './commands/copy-loads.ts'
 import { RelayProcess } from './commands/relay-process.ts'
 import { Deploy } from './deploy/deploy.ts'
 import { FailedTurns } from './deploy/failed-turns.ts'
@@ -253,13 +254,27 @@ export function nodeParts(
       onNodeReplaced: init.onNodeReplaced,
     },
   )
+  const machineOf = (id: string): string => machineAt(gossip.member(id)?.host ?? id)
+  const copyLoads: CopyLoads = new CopyLoads(
+    {
+      usageOf: (id) => relay.usageOf(id),
+      machine: () => load.machine,
+      speed: () => load.speed,
+      machineOf,
+      drainingNodes: () => gossip.members().flatMap(({ id, meta }) => (meta.draining ? id : [])),
+      isCalm: () => lease.isSteady && !storeHealth.isFailing && !deploy.running,
+      clock,
+    },
+    node,
+  )
   const claimant: Claimant = new Claimant(
     {
       store,
       lease,
       relay,
       candidates: () => placer.candidates().filter(({ id }) => placer.exclusion(id) === undefined),
-      machineOf: (id) => machineAt(gossip.member(id)?.host ?? id),
+      machineOf,
+      loads: copyLoads,
       log,
       world,
     },
@@ -582,7 +597,7 @@ export function nodeParts(
     },
   )
   const balancer = new Balancer(
-    { placer, gate, mover, hosts, affinities, world },
+    { placer, gate, mover, hosts, affinities, copyLoads, world },
     {
       node,
       speed: () => load.speed,
@@ -653,6 +668,7 @@ export function nodeParts(
     open,
     children,
     copies,
+    copyLoads,
     claimant,
     relay,
     storeCheck,

@@ -13,12 +13,15 @@ export interface SurvivalFacts {
   readonly members: readonly KnownMember[]
   readonly commands: Pinned
   readonly classes: Pinned
+  /** The memory of the copies with a `count` on a node. */
+  readonly copyBytesOn?: (node: string) => number
   /** Undefined: it does not answer, or has not been looked at yet. */
   readonly store: Redundancy | 'file' | undefined
 }
 
 /** Empty: it would. */
-export function risksOf({ members, commands, classes, store }: SurvivalFacts): Risk[] {
+export function risksOf(facts: SurvivalFacts): Risk[] {
+  const { members, commands, classes, store, copyBytesOn = () => 0 } = facts
   if (machinesOf(members).length < 2) return [{ cause: 'machines', words: 'it has one machine' }]
   const alive = members.filter(isSeen)
   const nodes = alive.filter(({ role }) => role === 'node')
@@ -31,7 +34,7 @@ export function risksOf({ members, commands, classes, store }: SurvivalFacts): R
   return [
     ...storeRisks(store),
     ...memberRisks(members, alive),
-    ...roomRisks(nodes),
+    ...roomRisks(nodes, copyBytesOn),
     ...pinRisks('command', commands),
     ...pinRisks('class', classes),
   ]
@@ -74,8 +77,8 @@ function memberRisks(members: readonly KnownMember[], alive: readonly KnownMembe
   return [{ cause: 'machines', words }]
 }
 
-/** All the work of a machine's cores goes to the others, but of its memory only the states of its workers. */
-function roomRisks(nodes: readonly KnownMember[]): Risk[] {
+/** All the work of a machine's cores goes to the others, but of its memory only the states of its workers and its counted copies. */
+function roomRisks(nodes: readonly KnownMember[], copyBytesOn: (node: string) => number): Risk[] {
   const machines = Array.from(
     Map.groupBy(
       nodes.filter(({ load }) => load),
@@ -90,7 +93,7 @@ function roomRisks(nodes: readonly KnownMember[]): Risk[] {
         name,
         CPU: { work: cpu, spare: spare(USABLE_SHARE * cpuCapacity - cpu) },
         memory: {
-          work: own.reduce((sum, { load }) => sum + stateBytesOf(load!), 0),
+          work: own.reduce((sum, { id, load }) => sum + stateBytesOf(load!) + copyBytesOn(id), 0),
           spare: spare(MEMORY_FULL * memoryBytesMax - memoryBytes),
         },
       }

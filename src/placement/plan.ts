@@ -99,6 +99,11 @@ export class Plan {
     return removed - added > removed * ((saving ?? 0) + moveShare)
   }
 
+  /** The cost that the move would save. */
+  gain(worker: Movable, peer: Peer): number {
+    return this.costHere(worker) - this.#added(worker, peer, worker.demand)
+  }
+
   /** Whether the requests of the worker would take clearly less time on the peer than they do here. */
   isFasterOn({ demand }: Movable, peer: Peer): boolean {
     const there = (peer.slowness ?? 1) * slowdownOf(this.#loadWith(peer, demand))

@@ -1,5 +1,6 @@
 /** The rebalancing of one node from round to round. A node and the simulators only carry out its moves. */
 
+import { type CopyMove, type CopyRound, proposeCopyMove } from './copy-moves.ts'
 import { Outlook } from './outlook.ts'
 import { Patience } from './patience.ts'
 import { type OwnWorkers, proposeRound, type Round, type RoundOptions } from './round.ts'
@@ -72,6 +73,11 @@ export class Rebalancer {
       demand: demands.get(one.worker) ?? one.demand,
     }))
     return this.#begin(moves, why, nowMs)
+  }
+
+  /** Call it after `round`. Workers go first, because they move without a restart. */
+  copyRound(round: CopyRound, options: RoundOptions): CopyMove | undefined {
+    return this.#batches.size === 0 ? proposeCopyMove(round, options) : undefined
   }
 
   /** A worker is coming from another node. */

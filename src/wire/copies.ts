@@ -100,6 +100,32 @@ export interface CopyInfo {
   readonly lastEnd?: string
 }
 
+/** Why a copy with a `count` was given to a node. */
+export interface ClaimReason {
+  /** `create`: no node had it. `drain`: its node gave it away. `rebalance`, `usher`: its node lacked CPU, or memory. */
+  readonly why: 'create' | 'drain' | 'spread' | 'rebalance' | 'usher'
+  readonly from?: string
+  readonly to: string
+  /** What the copy would add to the cost of some nodes, by their ids. */
+  readonly costs: Readonly<Record<string, number>>
+}
+
+/** A copy with a `count`, for `aries explain`. */
+export interface ClaimInfo {
+  readonly command: string
+  readonly index: number
+  /** For how long the node has had it. */
+  readonly ageMs: number
+  /** The node to which it is moving. */
+  readonly next?: string | undefined
+  /** The last decision. Its move may be under way, or have failed. */
+  readonly reason?: ClaimReason | undefined
+  /** The cores that it wants, times their speed, and its resident memory. Absent: not measured yet, or not on Linux. */
+  readonly use?: { readonly cpu: number; readonly memoryBytes: number } | undefined
+  /** Why it does not move for CPU: it must run only once, or has moved in the last hour. */
+  readonly stays?: 'single' | 'moved' | undefined
+}
+
 /** Why the first of these copies that is late is not ready yet. */
 export function delayOf(copies: readonly CopyInfo[] = []): string | undefined {
   const late = copies.find(({ delay }) => delay !== undefined)

@@ -7,7 +7,7 @@ import type { WorkerId } from '../base/identity.ts'
 import type { LimitCount } from '../base/limits.ts'
 import type { JoinedNode } from '../gossip/types.ts'
 import type { Decision } from '../placement/types.ts'
-import type { CopiesQuestion, CopyInfo, CopyList } from './copies.ts'
+import type { ClaimInfo, CopiesQuestion, CopyInfo, CopyList } from './copies.ts'
 import type { ChangedNotes, KnownNotes, NoteChange } from './front-notes.ts'
 import type { JobInfo, JobUsage } from './job.ts'
 import type { PrintedLine, PrintedQuery } from './printed.ts'
@@ -446,6 +446,8 @@ export interface NodeStatusInfo {
   readonly processes: readonly ProcessInfo[]
   /** The copies of a node's commands. Absent: it has none. */
   readonly copies?: readonly CopyInfo[]
+  /** Why those with a `count` are here. */
+  readonly claims?: readonly ClaimInfo[] | undefined
   /** What carries the connections of a front. */
   readonly sockets?: 'node' | 'io_uring'
   /** How the connections that it opens to other members travel. `local`: all members are on loopback. */

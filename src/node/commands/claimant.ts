@@ -22,6 +22,7 @@ import {
   type Wish,
   withStart,
 } from './claims.ts'
+import type { CopyLoads, SeatedCode } from './copy-loads.ts'
 import type { CopyEvents, CopyStart } from './relay/relay-ipc.ts'
 import type { CopyRunner, RelayProcess } from './relay-process.ts'
 
@@ -46,12 +47,14 @@ export interface ClaimantDeps extends TakerDeps {
   readonly store: Pick<Store, 'notes' | 'note' | 'nodes'>
   readonly lease: Pick<Lease, 'isSteady' | 'leaseMs' | 'ageMs' | 'confirm'>
   readonly relay: CopyRunner & Pick<RelayProcess, 'leaseMs' | 'setNeedsLease'>
+  readonly loads: Pick<CopyLoads, 'learn' | 'apply'>
   readonly log: Logger
 }
 
 /** The copies of the node. */
 export interface Claimer {
   readonly wishes: readonly Wish[]
+  readonly all: readonly SeatedCode[]
   readonly isLeaving: boolean
   readonly isStopping: boolean
   readonly isDeploying: boolean
@@ -75,6 +78,8 @@ export class Claimant implements CopyRunner {
   #claimer: Claimer | undefined
   /** Undefined until the store has been read. */
   #claims: readonly Claim[] | undefined
+  /** The note as it was last read, which is mostly what the next reading gives. */
+  #read: { readonly text?: string | undefined; readonly table: Claims } = { table: NO_CLAIMS }
   #startedMs = 0
   #changedMs = 0
   #timer: TimerHandle | undefined
@@ -213,22 +218,24 @@ export class Claimant implements CopyRunner {
   }
 
   async #update(claimer: Claimer): Promise<void> {
-    const { store, relay, lease } = this.#deps
+    const { store, relay, lease, loads } = this.#deps
     // In this order: a node that has renewed after its lease was read can start a copy only by changing the note.
     const before = (await store.notes(CLAIMS_NOTE)).get(CLAIMS_NOTE)
     const self = await this.#self(claimer)
-    const stored: Claims = before === undefined ? NO_CLAIMS : JSON.parse(before)
-    this.#learn(stored.claims, claimer)
+    if (before !== this.#read.text)
+      this.#read = { text: before, table: before === undefined ? NO_CLAIMS : JSON.parse(before) }
+    const stored = this.#read.table
+    this.#learn(stored, claimer)
     const leaseEndMs = this.#nowMs + relay.leaseMs
     if (relay.leaseMs === 0) return
 
     const { wishes } = claimer
-    const settled = settle(stored.claims, wishes, self)
+    const settled = { ...stored, claims: settle(stored.claims, wishes, self) }
     const maySpread = lease.isSteady && !claimer.isDeploying
-    let table = {
-      ...stored,
-      claims: this.#taker.take(settled, claimer.isStopping ? [] : wishes, self, maySpread),
-    }
+    const claims = this.#taker.take(settled, claimer.isStopping ? [] : wishes, self, maySpread)
+    const isOpen =
+      maySpread && !self.isLeaving && this.#taker.hasOther({ pin: undefined }, self.node)
+    let table = loads.apply({ ...stored, claims }, self, isOpen && wishes.length > 0)
     const tokens = new Map<string, number>()
     for (const [id, { start, events }] of this.#held) {
       const started = withStart(table, singleOf(start), self)
@@ -239,12 +246,12 @@ export class Claimant implements CopyRunner {
       }
     }
     const text = JSON.stringify(table)
-    if (text === JSON.stringify(stored)) return
-    this.#changedMs = this.#nowMs
+    if (text === (before ?? JSON.stringify(NO_CLAIMS))) return
+    if (tokens.size > 0 || differ(table.claims, stored.claims)) this.#changedMs = this.#nowMs
     if (!(await store.note(CLAIMS_NOTE, text, before))) return
     // If the lease has had a gap since, another node may have the claim by now.
     if (this.#nowMs < leaseEndMs) for (const [id, token] of tokens) this.#release(id, token)
-    this.#learn(table.claims, claimer)
+    this.#learn(table, claimer)
   }
 
   async #self({ isLeaving }: Claimer): Promise<Self> {
@@ -262,10 +269,14 @@ export class Claimant implements CopyRunner {
     return { node: this.#node, life: this.#life, wallMs, isLeaving, isYoung, isGone }
   }
 
-  #learn(claims: readonly Claim[], claimer: Claimer): void {
-    if (this.#claims && JSON.stringify(claims) !== JSON.stringify(this.#claims))
+  #learn(table: Claims, claimer: Claimer): void {
+    const { claims } = table
+    const { wishes } = claimer
+    if (this.#claims && claims !== this.#claims && differ(claims, this.#claims))
       this.#changedMs = this.#nowMs
     this.#claims = claims
+    this.#taker.learn(claims, wishes)
+    this.#deps.loads.learn(table, wishes, claimer.all)
     // The clocks of a paused machine may have stood still, so its relay has not noticed the end of the lease.
     for (const [id, command] of this.#singles)
       if (!this.#claimsOf(command).some(({ node }) => node === this.#node))
@@ -286,6 +297,12 @@ export class Claimant implements CopyRunner {
     const env = { ...start.env, [FENCING_TOKEN]: String(token) }
     this.#deps.relay.start({ ...start, env }, { ...events, gone })
   }
+}
+
+/** New figures are no change that anybody waits for. */
+function differ(...both: (readonly Claim[])[]): boolean {
+  const [a, b] = both.map((claims) => claims.map((claim) => ({ ...claim, use: undefined })))
+  return JSON.stringify(a) !== JSON.stringify(b)
 }
 
 function singleOf({

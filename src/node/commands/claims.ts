@@ -2,6 +2,9 @@
  * The rules by which nodes share the copies of commands with a `count`. A node writes claims only for itself, and gives
  * one up only when its copy has ended. It takes the claim of another node only when the lease of that node has run out. Pure.
  */
+import type { ClaimInfo, ClaimReason } from '../../wire/copies.ts'
+
+export type Use = NonNullable<ClaimInfo['use']>
 
 /** The right of a node to run one copy. */
 export interface Claim {
@@ -19,6 +22,12 @@ export interface Claim {
   readonly isLeaving?: true | undefined
   /** The node to which the copy moves. */
   readonly next?: string | undefined
+  readonly reason?: ClaimReason | undefined
+  /** As its node, or the one before, has last measured it. */
+  readonly use?: Use | undefined
+  /** When it last began to move for CPU or memory, and when for memory, by the wall clock. */
+  readonly movedMs?: number | undefined
+  readonly usheredMs?: number | undefined
 }
 
 /** As the store has them. */
@@ -26,6 +35,8 @@ export interface Claims {
   /** That of the last start of a single copy. */
   readonly token: number
   readonly claims: readonly Claim[]
+  /** By node: the CPU that all but its counted copies use. Only such a node gets a copy for CPU or memory. */
+  readonly otherCpu?: Readonly<Record<string, number>> | undefined
 }
 
 export const NO_CLAIMS: Claims = { token: 0, claims: [] }
@@ -77,8 +88,10 @@ export function givesAway(wish: Wish | undefined, self: Self): boolean {
   return self.isLeaving || wish?.isUnfit === true
 }
 
-function handOver({ command, index, next }: Claim, { wallMs }: Self): Claim[] {
-  return next ? [{ command, index, node: next, sinceMs: wallMs }] : []
+function handOver(claim: Claim, { wallMs }: Self): Claim[] {
+  const { command, index, next, reason, use, movedMs, usheredMs } = claim
+  const kept = { reason, use, movedMs, usheredMs }
+  return next ? [{ command, index, node: next, sinceMs: wallMs, ...kept }] : []
 }
 
 function fits({ index }: Claim, wish: Wish | undefined, { node }: Self): wish is Wish {
@@ -111,8 +124,26 @@ export function freeIndexes(claims: readonly Claim[], { command, count }: Wish):
 }
 
 /** Begins the move of a copy. Its holder and its target do the rest. */
-export function move(claims: readonly Claim[], claim: Claim, to: string): Claim[] {
-  return claims.map((each) => (each === claim ? { ...claim, next: to } : each))
+export function move(
+  claims: readonly Claim[],
+  claim: Claim,
+  reason: ClaimReason,
+  times?: Pick<Claim, 'movedMs' | 'usheredMs'>,
+): Claim[] {
+  const moving = { ...claim, ...times, next: reason.to, reason: { ...reason, from: claim.node } }
+  return claims.map((each) => (each === claim ? moving : each))
+}
+
+/** The same while no copy comes, moves or goes. */
+export function placesOf(claims: readonly Claim[]): string {
+  return JSON.stringify(
+    claims.map(({ command, index, node, next }) => [command, index, node, next]),
+  )
+}
+
+/** Moves for CPU keep the copies so far apart that the loss of a machine takes at most about half of them. */
+export function copiesMaxOnMachine({ count }: Pick<Wish, 'count'>): number {
+  return Math.ceil(count / 2)
 }
 
 /** The indexes of the copies that the node is to run. With `stopsFirst`, a copy that moves ends before the target starts it. */
@@ -144,10 +175,11 @@ export interface SingleStart {
  * rises after the restore of a backup.
  */
 export function withStart(
-  { token, claims }: Claims,
+  table: Claims,
   { command, otherName, knownNames, program }: SingleStart,
   { node, life, wallMs }: Self,
 ): Claims | string {
+  const { token, claims } = table
   const own = claims.find((each) => each.command === command && each.index === 0)
   if (own?.node !== node || own.next) return 'waits for its claim'
   if (own.life && own.life !== life) return 'waits until the last lease of this node has run out'
@@ -159,6 +191,7 @@ export function withStart(
   )
   if (rival) return `waits until ${rival.node} has ended its copy`
   return {
+    ...table,
     token: Math.max(token + 1, wallMs),
     claims: claims.map((each) => (each === own ? { ...own, life, program } : each)),
   }

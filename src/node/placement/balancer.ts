@@ -18,6 +18,7 @@ import type {
   MoveProposal,
   Peer,
 } from '../../placement/types.ts'
+import type { CopyLoads } from '../commands/copy-loads.ts'
 import type { Hosts } from '../processes/hosts.ts'
 import type { KnownWorker } from '../processes/worker-view.ts'
 import type { Affinities } from './affinities.ts'
@@ -36,6 +37,7 @@ interface BalancerDeps {
   readonly mover: Mover
   readonly hosts: Hosts
   readonly affinities: Affinities
+  readonly copyLoads?: Pick<CopyLoads, 'round' | 'propose'>
   readonly world: World
 }
 
@@ -113,7 +115,7 @@ export class Balancer {
   }
 
   #round(): void {
-    const { placer, hosts, affinities, world } = this.#deps
+    const { placer, hosts, affinities, copyLoads, world } = this.#deps
     if (!this.#init.onlyUshers()) this.#init.beforeRound()
     const candidates = placer.candidates()
     const reported = candidates.find((candidate) => candidate.id === this.#init.node)
@@ -134,11 +136,13 @@ export class Balancer {
         return this.#withDoubts(this.#movables(sampled), peers)
       },
     }
-    const batches = this.#rebalancer.round(
-      { nowMs: world.clock.nowMs(), self, peers, workers },
-      { random: world.random, nMachines: candidates.length, hysteresis },
-    )
+    const options = { random: world.random, nMachines: candidates.length, hysteresis }
+    const input = { nowMs: world.clock.nowMs(), self, peers, workers }
+    const batches = this.#rebalancer.round(input, options)
     for (const batch of batches) void this.#moveInTurn(batch, this.#yielding)
+    const copies = copyLoads?.round(self, peers)
+    const copyMove = copies && this.#rebalancer.copyRound(copies, options)
+    if (copyMove) copyLoads?.propose(copyMove)
   }
 
   /** A full node gives away workers without responses first, and then those whose responses have had their time. */
