@@ -10,8 +10,10 @@ import { proposeUsher } from './usher.ts'
 
 /** The fraction of a copy's cost that its move must save, besides the hysteresis. */
 const RESTART_SAVING = 0.25
-/** A copy that wants less than this part of a core, or of a smaller quota, is not worth a restart. */
+/** Less than this part of a core, or of a smaller quota, is not worth a restart. */
 const CPU_MIN = 0.05
+/** After a move that gains no work, this node must still be so many times fuller than the other. */
+const FAIRER_TIMES = 1.4
 /** A copy has caused the shortage if it has grown by this part of the node's memory. */
 const GROWN = USHER.above - USHER.below
 
@@ -69,19 +71,36 @@ function forCpu(round: CopyRound, options: RoundOptions): MoveProposal | undefin
   const { self } = round
   const peers = round.peers.filter(({ isCpuUnclear }) => !isCpuUnclear)
   const plan = new Plan(self, peers, { ...options, movesMax: 1 })
-  const cpuMin = CPU_MIN * Math.min(1, self.load.cpuCapacity)
   const saving = RESTART_SAVING + options.hysteresis
   const [best] = round.copies
-    .filter(({ stays, demand }) => !stays && demand.cpu >= cpuMin)
+    .filter(({ stays, demand }) => !stays && demand.cpu >= cpuMinOf(self.load))
     .map((copy) => withSpread(copy))
     .flatMap((copy) =>
       peers
         .filter((peer) => plan.isFasterOn(copy, peer) && plan.pays(copy, peer, saving))
+        .filter((peer) => isWorthRestart(self, peer, copy))
         .map((peer) => ({ copy, peer, gain: plan.gain(copy, peer) })),
     )
     .sort((a, b) => b.gain - a.gain)
   if (best) plan.add(best.copy, best.peer)
   return plan.proposals[0]
+}
+
+/** Whether the two nodes would do more work. Otherwise a move is only fairer, and the figures of programs with a backlog are too high. */
+function isWorthRestart(
+  { load: own }: Peer,
+  { load }: Peer,
+  { demand: { cpu } }: Movable,
+): boolean {
+  const left = own.cpu - cpu
+  const lost = Math.max(0, Math.min(own.cpu, own.cpuCapacity) - left)
+  const won = Math.min(cpu, load.cpuCapacity - load.cpu)
+  if (won - lost >= cpuMinOf(own)) return true
+  return (FAIRER_TIMES * (load.cpu + cpu)) / load.cpuCapacity <= left / own.cpuCapacity
+}
+
+function cpuMinOf({ cpuCapacity }: Peer['load']): number {
+  return CPU_MIN * Math.min(1, cpuCapacity)
 }
 
 function withSpread(copy: MovableCopy): Movable {

@@ -122,7 +122,7 @@ export interface ClaimInfo {
   readonly reason?: ClaimReason | undefined
   /** The cores that it wants, times their speed, and its resident memory. Absent: not measured yet, or not on Linux. */
   readonly use?: { readonly cpu: number; readonly memoryBytes: number } | undefined
-  /** Why it does not move for CPU: it must run only once, or has moved in the last hour. */
+  /** Why it does not move for CPU: it must run only once, or has moved lately. */
   readonly stays?: 'single' | 'moved' | undefined
 }
 

@@ -66,6 +66,11 @@ const CASES: [name: string, facts: Partial<SurvivalFacts>, answer: RegExp, warni
     { members: three({ n2: { load: { classes: [{ workers: 8, stateBytes: 100 }] } } }) },
     /lack the memory for the work of 10.0.0.2$/,
   ],
+  [
+    'large copies of commands',
+    { copyBytesOn: (node) => (node === 'n3' ? 800 : 0) },
+    /lack the memory for the work of 10.0.0.3$/,
+  ],
 ]
 
 for (const [name, facts, answer, warnings = 0] of CASES) {

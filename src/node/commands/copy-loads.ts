@@ -31,10 +31,19 @@ const START_MS = 5_000
 const MEAN_MS = { min: 4_000, max: 30_000 }
 /** A shortage has to last so long. Time without it counts twice against it, so one that comes and goes never adds up. */
 const LASTING_MS = { cpu: 60_000, memory: 3_000 }
-/** The node lacks CPU when this part of it is in use, and its copies want so many times what they get. */
-const CROWDED = { used: 0.8, stretch: 1.15 }
-/** How long a copy stays after a move for load, and for how long it does not move for memory again. */
-const STAY_MS = { cpu: 3_600_000, memory: 86_400_000 }
+/**
+ * The node lacks CPU when this part of it is in use, and its copies want so many times what they get. What it has put up
+ * with for long has to get clearly worse.
+ */
+const CROWDED = { used: 0.8, stretch: 1.15, stretchLater: 1.4 }
+/** A node is at rest when no copy of its own, and no other node, has come or left for so long. */
+const REST_MS = 300_000
+/** At rest, a move for CPU has to pay for so long. On a node that is always full, any short job would tip it. */
+const PAYING_MS = { min: 120_000, gapMax: 5_000 }
+/** How long a copy stays after a move. The short time holds only for CPU, and only if its node has a new reason. */
+const STAY_MS = { short: 3_600_000, long: 86_400_000 }
+/** Other programs that use this part of the node are such a reason. */
+const NEIGHBOUR = 1 / 3
 /** `aries restart` drains one node after another. Nothing moves for so long after a drain has begun or ended. */
 const AFTER_DRAIN_MS = 120_000
 /** Figures are written again when they have changed by this part of the node, and no more often than this. */
@@ -104,6 +113,10 @@ export class CopyLoads {
   #sampledMs: number | undefined
   /** When a copy last came or left. */
   #changedMs = 0
+  #joinedMs = 0
+  /** When the node last had CPU to spare. */
+  #sparedMs = 0
+  #paying = { sinceMs: 0, lastMs: Number.NEGATIVE_INFINITY }
   #reportedMs = Number.NEGATIVE_INFINITY
   #drains = { nodes: '', sinceMs: Number.NEGATIVE_INFINITY }
   /** With the places of all copies when it was proposed. */
@@ -130,6 +143,8 @@ export class CopyLoads {
       this.#otherCpu = new Mean()
       for (const meter of this.#meters.values()) meter.cpu = new Mean()
     }
+    const isNew = (node: string): boolean => this.#table.otherCpu?.[node] === undefined
+    if (Object.keys(table.otherCpu ?? {}).some(isNew)) this.#joinedMs = nowMs
     this.#table = table
     this.#wishes = wishes
     this.#sampledMs = nowMs
@@ -169,6 +184,11 @@ export class CopyLoads {
 
   /** The move begins with the next write, unless another copy has moved by then. */
   propose(move: CopyMove): void {
+    const nowMs = this.#deps.clock.nowMs()
+    if (nowMs - this.#paying.lastMs > PAYING_MS.gapMax) this.#paying.sinceMs = nowMs
+    this.#paying.lastMs = nowMs
+    const isEarly = this.#isAtRest && nowMs - this.#paying.sinceMs < PAYING_MS.min
+    if (move.why === 'rebalance' && isEarly) return
     this.#proposed = { move, places: placesOf(this.#table.claims) }
   }
 
@@ -207,6 +227,10 @@ export class CopyLoads {
     })
   }
 
+  get #isAtRest(): boolean {
+    return this.#deps.clock.nowMs() - Math.max(this.#changedMs, this.#joinedMs) > REST_MS
+  }
+
   #own({ claims }: Claims): Claim[] {
     return claims.filter(({ node, next }) => node === this.#node || next === this.#node)
   }
@@ -241,10 +265,15 @@ export class CopyLoads {
         if (isSettled) meter.cpu.add(speed() * Math.min(wantedCpu, STARVED_STRETCH * cpu), ms)
       }
     }
+    // The memory of a copy that has ended, or was killed, is about to be free.
+    if (meters.keys().some((id) => !this.#meters.has(id))) this.#lackedMs.memory = 0
     if (!isSettled) return
     this.#otherCpu.add(speed() * (whole.cpu - used), ms)
+    const isFull = whole.cpu > CROWDED.used * whole.cores
+    if (!isFull) this.#sparedMs = clock.nowMs()
+    const isOld = this.#isAtRest && clock.nowMs() - this.#sparedMs > REST_MS
     const isLacking = {
-      cpu: whole.cpu > CROWDED.used * whole.cores && wanted > CROWDED.stretch * used,
+      cpu: isFull && wanted > CROWDED[isOld ? 'stretchLater' : 'stretch'] * used,
       memory: isAbove(USHER.above, whole),
     }
     for (const what of ['cpu', 'memory'] as const) {
@@ -295,7 +324,10 @@ export class CopyLoads {
   /** Why it does not move for CPU. */
   #whyStays(claim: Claim): ClaimInfo['stays'] {
     if (this.#wishOf(claim)?.isSingle) return 'single'
-    return this.#isWithin(claim.movedMs, STAY_MS.cpu) ? 'moved' : undefined
+    const { machine, speed } = this.#deps
+    const hasNeighbour = (this.#otherCpu.value ?? 0) > NEIGHBOUR * speed() * (machine()?.cores ?? 1)
+    const stayMs = STAY_MS[hasNeighbour || !this.#isAtRest ? 'short' : 'long']
+    return this.#isWithin(claim.movedMs, stayMs) ? 'moved' : undefined
   }
 
   #isWithin(sinceMs: number | undefined, ms: number): boolean {
@@ -318,7 +350,7 @@ export class CopyLoads {
       stays: this.#whyStays(claim) !== undefined,
       affinity: { whyNot },
       grownBytes: memoryBytes - firstBytes,
-      wasUshered: this.#isWithin(claim.usheredMs, STAY_MS.memory),
+      wasUshered: this.#isWithin(claim.usheredMs, STAY_MS.long),
       crowds: (node: string) =>
         machineOf(node) !== machineOf(this.#node) &&
         (machines.get(machineOf(node))?.length ?? 0) >= copiesMaxOnMachine(wish),

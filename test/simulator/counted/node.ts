@@ -5,9 +5,13 @@ import type { Clock, Random, TimerHandle } from '../../../src/base/world.ts'
 import type { Config } from '../../../src/config/schema.ts'
 import { Claimant } from '../../../src/node/commands/claimant.ts'
 import { Copies } from '../../../src/node/commands/copies.ts'
+import { CopyLoads } from '../../../src/node/commands/copy-loads.ts'
 import type { CopyEvents, CopyStart } from '../../../src/node/commands/relay/relay-ipc.ts'
+import type { MachineUse } from '../../../src/node/load/load-reporter.ts'
 import { Lease } from '../../../src/node/ownership/lease.ts'
+import { Rebalancer } from '../../../src/placement/rebalancer.ts'
 import type { Candidate } from '../../../src/placement/types.ts'
+import type { ProgramUsage } from '../../../src/programs/program.ts'
 import { VirtualProcess } from '../runtime/process.ts'
 import type { SimStore } from './store.ts'
 
@@ -27,6 +31,10 @@ export interface CountedWorld {
   readonly random: Random
   readonly store: SimStore
   candidatesOf(node: string): Candidate[]
+  drainingNodes(): string[]
+  wallMs(): number
+  machineOf(node: string): MachineUse
+  usageOf(program: Program): ProgramUsage | undefined
   onStart(program: Program): void
   onEnd(program: Program, how: string): void
 }
@@ -35,7 +43,6 @@ export interface CountedWorld {
 class SimRelay {
   readonly port = 0
   readonly programs = new Map<string, Program>()
-  readonly usageOf = nothing
   readonly #world: CountedWorld
   readonly #process: VirtualProcess
   #leaseUntilMs = 0
@@ -48,6 +55,11 @@ class SimRelay {
 
   get leaseMs(): number {
     return Math.max(0, this.#leaseUntilMs - this.#world.clock.nowMs())
+  }
+
+  usageOf(id: string): ProgramUsage | undefined {
+    const program = this.programs.get(id)
+    return program && this.#world.usageOf(program)
   }
 
   extendLease(leftMs: number): void {
@@ -119,8 +131,7 @@ export class SimNode {
     const process = new VirtualProcess(world.clock, id, id)
     const clock: Clock = {
       nowMs: () => world.clock.nowMs(),
-      // A clock that stands still shows that tokens rise without it.
-      wallMs: () => 0,
+      wallMs: () => world.wallMs(),
       after: (ms, fire) => {
         let isCancelled = false
         const timer = world.clock.after(ms, () => process.run(() => isCancelled || fire()))
@@ -149,7 +160,31 @@ export class SimNode {
       },
     )
     const candidates = (): Candidate[] => world.candidatesOf(id)
-    const claimant = new Claimant({ ...deps, lease, relay, candidates, machineOf: String }, id)
+    const loads = new CopyLoads(
+      {
+        usageOf: (copy) => relay.usageOf(copy),
+        machine: () => world.machineOf(id),
+        speed: () => 1,
+        machineOf: String,
+        drainingNodes: () => world.drainingNodes(),
+        isCalm: () => lease.isSteady && !this.copies.isDeploying,
+        clock,
+      },
+      id,
+    )
+    const rebalancer = new Rebalancer()
+    const balance = (): void => {
+      const all = candidates()
+      const self = all.find((each) => each.id === id)
+      const round = self && loads.round(self, all.toSpliced(all.indexOf(self), 1))
+      const options = { random: world.random, nMachines: all.length, hysteresis: 0.04 }
+      const move = round && rebalancer.copyRound(round, options)
+      if (move) loads.propose(move)
+      clock.after(800 + 400 * world.random.next(), balance)
+    }
+    clock.after(0, balance)
+    const parts = { lease, relay, loads, candidates, machineOf: String }
+    const claimant = new Claimant({ ...deps, ...parts }, id)
     this.copies = new Copies(
       {
         runner: claimant,

@@ -14,7 +14,9 @@ import { type Random, randomInt, seededRandom, sleep } from '../../../src/base/w
 import { FENCING_TOKEN } from '../../../src/config/running.ts'
 import type { Config } from '../../../src/config/schema.ts'
 import { CommandRollout } from '../../../src/node/commands/command-rollout.ts'
+import type { MachineUse } from '../../../src/node/load/load-reporter.ts'
 import type { Candidate } from '../../../src/placement/types.ts'
+import type { ProgramUsage } from '../../../src/programs/program.ts'
 import { candidate } from '../../placement/loads.ts'
 import type { SeedResult } from '../area.ts'
 import { settle, useWorld } from '../runtime/time.ts'
@@ -62,6 +64,8 @@ export class CountedRun implements CountedWorld {
   readonly #running = new Set<Program>()
   /** The nodes that gossip does not reach. */
   readonly #unheard = new Set<string>()
+  /** The nodes that lack memory, so that the single copy moves. */
+  readonly #full = new Set<string>()
   readonly #tokens = new Map<string, number>()
   readonly #trace = new Trace(80)
   readonly #violations: string[] = []
@@ -92,6 +96,23 @@ export class CountedRun implements CountedWorld {
       if (isDrained || (id !== asking && !isHeard(id))) return []
       return candidate(id, { cpu: 0.5 * this.random.next() })
     })
+  }
+
+  drainingNodes(): string[] {
+    return this.#started.flatMap(({ id, isDrained }) => (isDrained ? id : []))
+  }
+
+  /** A clock that stands still shows that tokens rise without it. */
+  wallMs(): number {
+    return 0
+  }
+
+  machineOf(node: string): MachineUse {
+    return { cpu: 0.5, cores: 4, memoryBytes: this.#full.has(node) ? 95e7 : 0, memoryBytesMax: 1e9 }
+  }
+
+  usageOf(program: Program): ProgramUsage {
+    return { cpu: 0.05, memoryBytes: programOf(program) === 'clock' ? 2e8 : 1e6 }
   }
 
   onStart(program: Program): void {
@@ -198,6 +219,7 @@ export class CountedRun implements CountedWorld {
         during('the store is down', (isOn) => (store.isDown = isOn)),
         during(`${id} lacks the store`, (isOn) => mark(store.cutOff, isOn)),
         during(`${id} is unheard`, (isOn) => mark(this.#unheard, isOn)),
+        during(`${id} lacks memory`, (isOn) => mark(this.#full, isOn)),
         during(`${id} is cut off`, (isOn) => [mark(store.cutOff, isOn), mark(this.#unheard, isOn)]),
         during(`${id} is stopped`, (isOn) => (isOn ? node.process.pause() : node.process.resume())),
         during(`${id} is dead`, (isOn) =>
