@@ -366,17 +366,21 @@ Keys: q quits, tab switches the table, left, right or a letter changes the sort 
 order, / filters (enter keeps the filter, escape clears it), space pauses. Shows as many workers as fit.`)
     .example('aries top --view workers --sort requests')
     .runs(async () => (await import('./top/top.ts')).top)
-  reading(program, 'explain', 'show why a worker or a request was placed on its node')
+  reading(program, 'explain', 'show why a worker, a copy or a request was placed on its node')
     .addArgument(workerArgument().argOptional())
     .option('--requests', 'list the requests that fronts recorded (front.explain)')
     .option('--request <id>', 'show one of them, by request id or trace id')
-    .example('aries explain counter/a')
+    .option('--command <name>', 'show the copies of a command with a `count`')
+    .example('aries explain counter/a', 'aries explain --command mailer')
     .action(async (worker, options) => {
-      const asked = [worker, options.requests, options.request].filter((each) => each !== undefined)
-      if (asked.length !== 1) {
-        throw new AriesError('ARIES_E_USAGE', 'give a worker, --requests or --request <id>')
+      const { requests, request, command } = options
+      if ([worker, requests, request, command].filter((each) => each !== undefined).length !== 1) {
+        const words = 'give a worker, --requests or --request <id>, or --command <name>'
+        throw new AriesError('ARIES_E_USAGE', words)
       }
       if (worker) await (await import('./worker-commands.ts')).explain(worker, options)
+      else if (command !== undefined)
+        await (await import('./explain-command.ts')).explainCommand(command, options)
       else await (await import('./explain-requests.ts')).explainRequests(options)
     })
 }
