@@ -39,6 +39,7 @@ export const BENCHMARKS: readonly (Program & { readonly minutes: number })[] = [
   bench('hocuspocus', 2, 'lost edits of a Hocuspocus server in ten deploys'),
   bench('moves', 25, 'live moves, their neighbours, and workers whose process is killed'),
   bench('unequal', 3, 'throughput of unequal nodes without moves, with them, and placed by hand'),
+  bench('processes', 4, 'work of twelve background processes on unequal nodes, and after a join'),
   bench('scaling', 10, 'throughput of 1, 2, 4 and 8 equal nodes, for tasks and workers'),
   bench('keys', 10, 'memory and speed while a million keys are used once'),
   bench('sleepers', 2, 'a deploy, a drain and a failover with 100,000 sleeping workers'),

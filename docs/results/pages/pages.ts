@@ -55,6 +55,7 @@ export function figureFiles(folder = join(ROOT, 'docs/figures')): GeneratedFile[
       hosts: plainTables(folder, 'hosts'),
       page: plainTables(folder, 'page'),
       unequal: plainTables(folder, 'unequal'),
+      processes: plainTables(folder, 'processes'),
       scaling: plainTables(folder, 'scaling'),
     }),
     filled('docs/results/availability.md', {

@@ -108,6 +108,13 @@ const COLUMNS = {
     othersCost: 'at another member, at most, %',
   },
   unequal: { placement: 'placement', perSecond: 'requests a second', percent: '% of the last' },
+  processes: {
+    placement: 'placement',
+    perSecond: 'jobs a second',
+    percent: '% of the best',
+    restarts: 'restarts so far',
+    most: 'of one process',
+  },
   scaling: { kind: 'route', nodes: 'nodes', perSecond: 'requests a second', times: '× one node' },
   troubles: {
     trouble: 'trouble',
