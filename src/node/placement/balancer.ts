@@ -3,6 +3,7 @@ import { formatWorkerId, parseWorkerId, type WorkerId } from '../../base/identit
 import type { TimerHandle, World } from '../../base/world.ts'
 import type { ConfigFile } from '../../config/schema.ts'
 import type { LoadVector } from '../../gossip/types.ts'
+import type { CopyMove, CopyRound } from '../../placement/copy-moves.ts'
 import { machineCost, scaleOf, withDemand } from '../../placement/cost.ts'
 import { FullNode } from '../../placement/full-node.ts'
 import { USHER } from '../../placement/limits.ts'
@@ -18,7 +19,6 @@ import type {
   MoveProposal,
   Peer,
 } from '../../placement/types.ts'
-import type { CopyLoads } from '../commands/copy-loads.ts'
 import type { Hosts } from '../processes/hosts.ts'
 import type { KnownWorker } from '../processes/worker-view.ts'
 import type { Affinities } from './affinities.ts'
@@ -37,7 +37,11 @@ interface BalancerDeps {
   readonly mover: Mover
   readonly hosts: Hosts
   readonly affinities: Affinities
-  readonly copyLoads?: Pick<CopyLoads, 'round' | 'propose'>
+  /** See `CopyLoads`. */
+  readonly copyLoads?: {
+    round(self: Peer, peers: readonly Peer[]): CopyRound | undefined
+    propose(move: CopyMove): void
+  }
   readonly world: World
 }
 
