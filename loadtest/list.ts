@@ -25,6 +25,7 @@ export const BENCHMARKS: readonly (Program & { readonly minutes: number })[] = [
   bench('availability', 9, 'outages by cables and commands, beside HAProxy with keepalived'),
   bench('tasks', 4, 'tasks and uploads, beside two Node processes behind nginx'),
   bench('commands', 3, 'Express as a command, as upstreams, and behind nginx (root)'),
+  bench('copies', 4, '`copies: auto` in a peak of traffic, beside fixed numbers and pm2 (root)'),
   bench('first-tasks', 1, 'the first tasks on a node that has just restarted'),
   bench('sql', 8, 'inserts into databases, beside workerd and Express on PostgreSQL'),
   bench('objects', 6, 'a project with Durable Objects, beside workerd'),

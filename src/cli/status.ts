@@ -141,8 +141,19 @@ function statusText(cluster: ClusterInfo, members: readonly NodeStatusInfo[]): s
     routesTable(cluster.routes, members),
     ...(latencyTargets.length === 0 ? [] : ['', table(LATENCY_TARGETS, latencyTargets)]),
     ...(survival === undefined ? [] : ['', harmless(survival)]),
+    ...fullCommands(members).flatMap((line) => ['', harmless(line)]),
     ...(notes.length === 0 ? [] : ['', bold('WARNINGS'), ...new Set(notes.map(noteLine))]),
   ].join('\n')
+}
+
+/** These are no warnings, because a program may have to be alone. */
+function fullCommands(members: readonly NodeStatusInfo[]): string[] {
+  const full = members.flatMap(({ copies = [] }) => copies.filter(({ isFull }) => isFull))
+  return Array.from(
+    new Set(full.map(({ command }) => command)),
+    (name) =>
+      `Requests wait for the command ${name} while cores are idle. If its copies need no shared memory, give it \`copies: auto\` in a named backend.`,
+  )
 }
 
 function membersTable(

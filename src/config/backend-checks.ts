@@ -41,6 +41,8 @@ export class Backends {
           'cannot be used with `count`, the number in the whole cluster; remove one of them'
         document.add([...path, 'copies'], words, 'key')
       }
+      if (command?.copiesMax !== undefined && command.copies !== 'auto')
+        document.add([...path, 'copiesMax'], 'needs `copies: auto`; add that, or remove it', 'key')
       const backend = command
         ? this.#commands.add(path[1], command, path)
         : (backendSchema.safeParse(value).data ?? { upstreams: [] })
@@ -80,6 +82,10 @@ export class Backends {
     } else if ((protocolOf(backend) ?? protocol) !== protocol) {
       add(`${name} has servers of another protocol; name a backend with \`${protocol}://\` URLs`)
     } else if (protocol === 'tcp') this.#checkForTcp(backend, ['backends', name])
+    if (protocol === 'tcp' && this.#commands.get(name)?.copies === 'auto')
+      add(
+        `${name} has \`copies: auto\`, which needs requests of routes; give it a number of copies`,
+      )
     return this.#use(backend ?? { upstreams: [] })
   }
 

@@ -28,7 +28,7 @@ export function isRenamed(one: CommandIn, other: CommandIn): boolean {
 export function isSameButForScale(one: CommandConfig | undefined, other: CommandConfig): boolean {
   if (!one || (one.count === undefined) !== (other.count === undefined)) return false
   const mayDiffer = one.count !== undefined || isScaled(one, other)
-  const scale = { copies: 0, count: 0, ...(mayDiffer && { lifecycle: 0 }) }
+  const scale = { copies: 0, copiesMax: 0, count: 0, ...(mayDiffer && { lifecycle: 0 }) }
   return isDeepStrictEqual({ ...one, ...scale }, { ...other, ...scale })
 }
 
@@ -43,7 +43,7 @@ export function areOnlyScaled({ commands: old }: Config, { commands: now }: Conf
 }
 
 function isScaled(one: CommandConfig, other: CommandConfig): boolean {
-  return one.copies !== other.copies || one.count !== other.count
+  return (['copies', 'copiesMax', 'count'] as const).some((key) => one[key] !== other[key])
 }
 
 function stopsFirst(...commands: CommandIn[]): boolean {

@@ -10,13 +10,14 @@ import { ForcedOut } from '../gossip/forced-out.ts'
 import type { KnownMember } from '../gossip/types.ts'
 import { listKeys } from '../host/calls/key-lists.ts'
 import { STARVED_STRETCH } from '../placement/limits.ts'
-import { untilAnswer } from '../programs/knocking.ts'
+import { knock, untilAnswer } from '../programs/knocking.ts'
 import type { StoreTrouble } from '../store/store.ts'
 import { delayOf } from '../wire/copies.ts'
 import type { SlowTurns } from '../wire/slow-turns.ts'
 import type { Tally } from '../wire/trial.ts'
 import { Admission } from './admission.ts'
 import { Applications } from './applications.ts'
+import { AutoCopies } from './commands/auto-copies.ts'
 import { Claimant } from './commands/claimant.ts'
 import { Copies } from './commands/copies.ts'
 import { CopyLoads } from './commands/copy-loads.ts'
@@ -285,6 +286,7 @@ export function nodeParts(
     {
       runner: new PinGuard({ runner: claimant, peers, member, clock }, { node, otherNameOf }),
       claimant,
+      auto: new AutoCopies({ machine: () => load.machine, knock, clock, log }),
       untilAnswer,
       finishTime,
       clock,

@@ -3,6 +3,7 @@
  * at each node. The node answers when its list changes, and signals no copy that a front may still use.
  */
 import { readFileSync, readlinkSync } from 'node:fs'
+import type { AnswerTimes, Traffic } from './traffic.ts'
 import type { TurnTotals } from './trial.ts'
 
 /** A response that has run for this long is worth a wait during which its copy goes on serving. */
@@ -56,6 +57,8 @@ export interface CopyWork {
   readonly hasAnswered?: boolean
   /** The age of the oldest exchange that has moved bytes since the last report, or waits for its client to read. 0: none. */
   readonly movingMs?: number
+  /** Absent: there were none since the last report, or the front is of 0.9.0. */
+  readonly answers?: AnswerTimes | undefined
 }
 
 export interface CopiesQuestion {
@@ -69,6 +72,8 @@ export interface CopiesQuestion {
   readonly work: Readonly<Record<string, CopyWork>>
   /** The commands that have a healthy copy on another node that takes new clients. */
   readonly elsewhere: readonly string[]
+  /** By command, without those that have no requests. Absent: the front is of 0.9.0. */
+  readonly traffic?: Readonly<Record<string, Traffic>>
   /** The process ends, and has no requests any more. */
   readonly isOver?: boolean
 }
@@ -96,6 +101,8 @@ export interface CopyInfo {
   readonly delay?: string
   /** It listens on more than loopback, and Aries has not closed its port. */
   readonly isOpen?: true
+  /** Requests wait for the fixed number of copies of its command, beside an idle core. */
+  readonly isFull?: true
   /** How the last start has failed, or how a copy has crashed in the last minutes. Completes "the copy". */
   readonly lastEnd?: string
 }

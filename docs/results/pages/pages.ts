@@ -53,6 +53,7 @@ export function figureFiles(folder = join(ROOT, 'docs/figures')): GeneratedFile[
       ceiling: plainTables(folder, 'ceiling'),
       backup: plainTables(folder, 'backup'),
       hosts: plainTables(folder, 'hosts'),
+      copies: plainTables(folder, 'copies'),
       page: plainTables(folder, 'page'),
       unequal: plainTables(folder, 'unequal'),
       processes: plainTables(folder, 'processes'),

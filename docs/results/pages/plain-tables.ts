@@ -93,6 +93,16 @@ const COLUMNS = {
     cpuUs: 'CPU of the proxy for a request, µs',
     relayUs: 'of the relay, µs',
   },
+  copies: {
+    server: 'the server',
+    copies: 'copies',
+    perSecond: 'requests a second',
+    peakPercent: 'from 30 s into the peak, %',
+    reachedS: '90 % after, s',
+    memoryPercent: 'memory, %',
+    copiesMost: 'most copies',
+    surplusS: 'too many for, s',
+  },
   growth: {
     kind: 'workers hold',
     totalMb: 'MiB',

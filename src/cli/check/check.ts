@@ -7,6 +7,7 @@ import { backendsOf } from '../../config/backends.ts'
 import { currentEnvironment } from '../../config/environment.ts'
 import { loadPlatform } from '../../config/project-platform.ts'
 import { positionOf, usesAcme } from '../../config/routes.ts'
+import { COPIES_MAX } from '../../config/schema/command.ts'
 import type { Config } from '../../config/schema.ts'
 import { serviceUserOf } from '../../config/service.ts'
 import { sqliteFile, storeTlsProblem, storeWarnings } from '../../config/store.ts'
@@ -113,11 +114,13 @@ function tcpLines({ listeners }: Pick<Config, 'listeners'>): string[] {
 
 /** Leaves out the line of a command, because a list has the values of its variables. */
 function commandLines({ commands }: Pick<Config, 'commands'>): string[] {
-  return Array.from(commands?.values() ?? [], ({ name, copies, count: total, pin, lifecycle }) => {
+  return Array.from(commands?.values() ?? [], (command) => {
+    const { name, copies, copiesMax = COPIES_MAX, count: total, pin, lifecycle } = command
     if (total !== undefined)
       return `the command ${name} has ${copiesText(total)} ${pin ? `on ${pin.join(' or ')}` : 'in the cluster'}, with ${lifecycle}`
     const where = pin?.join(' and on ') ?? 'each node'
-    return `the command ${name} has ${copiesText(copies)} on ${where}, with ${lifecycle}`
+    const number = copies === 'auto' ? `1 to ${copiesText(copiesMax)}` : copiesText(copies)
+    return `the command ${name} has ${number} on ${where}, with ${lifecycle}`
   })
 }
 

@@ -2,7 +2,7 @@
 import { z } from 'zod'
 import { id, integer, label, ms, oneOrMore } from './values.ts'
 
-const COPIES_MAX = 64
+export const COPIES_MAX = 64
 const COUNT_MAX = 256
 const STOP_SIGNALS = ['SIGTERM', 'SIGINT', 'SIGQUIT', 'SIGHUP', 'SIGUSR1', 'SIGUSR2'] as const
 
@@ -48,7 +48,15 @@ export const routeCommandKeys = {
 
 export const commandSchema = z.strictObject({
   ...routeCommandKeys,
-  copies: integer(1, COPIES_MAX).default(1).describe('Copies of the program on each node.'),
+  copies: z
+    .union([integer(1, COPIES_MAX), z.literal('auto')])
+    .default(1)
+    .describe(
+      'Copies of the program on each node. `auto`: each node adds copies while requests wait for them and more copies help, and ends idle copies. Copies share no memory.',
+    ),
+  copiesMax: integer(1, COPIES_MAX)
+    .optional()
+    .describe(`With \`copies: auto\`, the most copies on each node. Absent: ${COPIES_MAX}.`),
   count: integer(1, COUNT_MAX)
     .optional()
     .describe(

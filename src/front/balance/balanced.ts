@@ -66,6 +66,8 @@ export abstract class BalancedPicker implements Picker, BalancedRequest {
   readonly history: RouteHistory
   abstract readonly path: string
   sentMs = 0
+  /** How long it has waited in the queue. */
+  queuedMs = 0
   queueFactor = 1
   readonly #balance: Balance
   readonly #kind: RouteKind
@@ -400,7 +402,8 @@ export abstract class BalancedPicker implements Picker, BalancedRequest {
     this.#queue.leave(waiting)
     if (this.#turn !== undefined) this.#balance.capacities!.leave(this.#turn)
     this.#balance.stats.queued--
-    this.#meter.unqueued(performance.now() - waiting.sinceMs)
+    this.queuedMs = performance.now() - waiting.sinceMs
+    this.#meter.unqueued(this.queuedMs)
   }
 
   #avoid(slot: number): void {

@@ -2,6 +2,7 @@
 import { ArraySet } from '../../base/array-set.ts'
 import { cachedNowMs } from '../../net/time.ts'
 import { type CopyWork, LONG_RESPONSE_MS } from '../../wire/copies.ts'
+import type { AnswerTimes } from '../../wire/traffic.ts'
 import { addDuration, addFailedDuration, bucketOf, noTurns, OVERDUE_MS } from '../../wire/trial.ts'
 import { Crash } from './crash-suspects.ts'
 
@@ -11,6 +12,8 @@ const CLOSE_MS = 2_000
 export interface CopyClient {
   /** When its attempt began. */
   readonly sentMs: number
+  /** How long it has waited at the front before. */
+  readonly queuedMs?: number
   /** Whether it is a WebSocket or the event stream of a GET, which never ends by itself. */
   readonly isEndless: boolean
   /** Whether it asks for an upgrade, or is a TCP connection. */
@@ -29,6 +32,7 @@ export class CopyUse {
   readonly #movedBytes = new WeakMap<CopyClient, number>()
   #turns = noTurns()
   #begun = 0
+  #answers: AnswerTimes | undefined
   #hasAnswered = false
   #crash: Crash | undefined
 
@@ -45,6 +49,7 @@ export class CopyUse {
     if (status === 0) turns.failed++
     else if (status >= 500) turns.serverErrors++
     if (status === 0 || status >= 500) addFailedDuration(turns, bucket, 1)
+    else this.#time(client)
     client.copyProgress = 'answered'
     this.#hasAnswered ||= status !== 0
   }
@@ -94,6 +99,7 @@ export class CopyUse {
       turns: this.#turns,
       hasAnswered: this.#hasAnswered,
       movingMs: 0,
+      answers: this.#answers,
     }
     for (const client of this.#clients) {
       const ageMs = nowMs - client.sentMs
@@ -113,7 +119,18 @@ export class CopyUse {
     this.#hasAnswered = false
     this.#turns = noTurns()
     this.#begun = 0
+    this.#answers = undefined
     return work
+  }
+
+  #time({ sentMs, queuedMs = 0 }: CopyClient): void {
+    const ms = cachedNowMs() - sentMs + queuedMs
+    this.#answers ??= { count: 0, totalMs: 0, queuedMs: 0, fastestMs: ms }
+    const answers = this.#answers
+    answers.count++
+    answers.totalMs += ms
+    answers.queuedMs += queuedMs
+    if (ms < answers.fastestMs) answers.fastestMs = ms
   }
 
   /** Returns the bucket of its duration. */

@@ -13,6 +13,7 @@ import type { KnownMember, Membership } from '../../gossip/types.ts'
 import { type CopyList, type CopyWork, ownNetwork } from '../../wire/copies.ts'
 import type { Peers } from '../../wire/peers.ts'
 import { addTurns, noTurns } from '../../wire/trial.ts'
+import { CopyTraffic } from './copy-traffic.ts'
 import { type CopyServer, type KnownCopies, NO_COPIES } from './known-copies.ts'
 import { sumOfShards } from './shard-counts.ts'
 
@@ -43,6 +44,7 @@ export class NodeCopies {
   readonly #id = randomUUID()
   readonly #network = ownNetwork()
   readonly #lists = new Map<string, CopyList & { readonly isLocal: boolean }>()
+  readonly #traffic = new CopyTraffic()
   /** By node: when the last question that it has answered was sent. */
   readonly #askedMs = new Map<string, number>()
   /** By node: resolves when its first question has been answered or has failed. */
@@ -101,10 +103,12 @@ export class NodeCopies {
         if (isDead(member)) throw new Error('the node is dead')
         const { work, isComplete } = await this.#count(list?.copies.map(({ id }) => id) ?? [])
         const known = list?.version ?? 0
+        this.#traffic.add(node, list?.copies ?? [], work, clock.nowMs())
         if (this.#isStopped) break
         await this.#ask(member, { seen: isComplete ? known : 0, known, work })
       } catch {
         if (!isSeen(member)) this.#lists.delete(node)
+        this.#traffic.forget(node)
         onAsked()
         this.#publish()
         await sleep(clock, RETRY_MS)
@@ -113,6 +117,7 @@ export class NodeCopies {
     }
     this.#followed.delete(node)
     this.#askedMs.delete(node)
+    this.#traffic.forget(node)
     if (!this.#isStopped) this.#lists.delete(node)
     onAsked()
     this.#publish()
@@ -135,7 +140,12 @@ export class NodeCopies {
     { id: node, host }: KnownMember,
     counts: { seen: number; known: number; work: Record<string, CopyWork> },
   ): Promise<void> {
-    const question = { ...counts, front: this.#id, elsewhere: this.#servedWithout(node) }
+    const question = {
+      ...counts,
+      front: this.#id,
+      elsewhere: this.#servedWithout(node),
+      traffic: this.#traffic.of(node),
+    }
     const askedMs = this.#deps.clock.nowMs()
     const list = await this.#deps.peers.call(node, 'copies', question, {
       timeoutMs: CALL_TIMEOUT_MS,

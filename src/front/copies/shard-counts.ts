@@ -1,6 +1,7 @@
 /** Asks all shards of a front what they send to some copies. */
 import type { Clock } from '../../base/world.ts'
 import type { CopyWork } from '../../wire/copies.ts'
+import { addAnswers } from '../../wire/traffic.ts'
 import { addTurns, noTurns } from '../../wire/trial.ts'
 
 /** A blocked shard must not keep the other shards from learning new copies. */
@@ -31,6 +32,7 @@ export async function sumOfShards(
       turns: sum.turns,
       hasAnswered: sum.hasAnswered === true || more.hasAnswered === true,
       movingMs: Math.max(sum.movingMs ?? 0, more.movingMs ?? 0),
+      answers: addAnswers(sum.answers, more.answers),
     }
   }
   return { work, isComplete: !all.includes(undefined) }

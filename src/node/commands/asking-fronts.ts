@@ -2,6 +2,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { Clock } from '../../base/world.ts'
 import { type CopiesQuestion, type CopyList, ownNetwork } from '../../wire/copies.ts'
+import type { Traffic } from '../../wire/traffic.ts'
 
 /** A process that has not asked for this long has died or is cut off, and no copy waits for it. */
 const SILENT_MS = 5_000
@@ -83,6 +84,15 @@ export class AskingFronts {
     const all = this.#questions.flatMap(({ work }) => work[copy] ?? [])
     const sum = (part: 'running' | 'long'): number => all.reduce((n, each) => n + each[part], 0)
     return { running: sum('running'), long: sum('long') }
+  }
+
+  /** The last report of each front that has requests for the command. Undefined: no front reports, or one is of 0.9.0. */
+  trafficOf(command: string): Traffic[] | undefined {
+    const questions = this.#questions
+    if (this.count === 0 || questions.some(({ traffic }) => !traffic)) return undefined
+    return questions.flatMap(({ traffic }) =>
+      Object.hasOwn(traffic!, command) ? traffic![command]! : [],
+    )
   }
 
   /** Whether all fronts can do without the copies of this node. */

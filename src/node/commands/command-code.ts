@@ -80,6 +80,20 @@ export class CommandCode {
     this.arrange([])
   }
 
+  /** Whether the node chooses the number of its copies. */
+  get isAuto(): boolean {
+    return this.config.copies === 'auto' && !this.#isDev
+  }
+
+  get probe(): ProbeTerms {
+    return this.#probe
+  }
+
+  /** What the names of the node's files about the command begin with. */
+  get file(): string {
+    return join(dirname(this.#source.all.jobs.output), 'commands', `${this.#node}-${this.name}`)
+  }
+
   /** Whether its seats follow the claims of the node. */
   get isCounted(): boolean {
     return this.config.count !== undefined && !this.#isDev
@@ -106,11 +120,11 @@ export class CommandCode {
     return { ...this.#source, config: this.config, isNew: false }
   }
 
-  /** Adds the missing seats, and removes those that are no longer wanted and empty. `claimed`: the indexes that the node has. */
-  arrange(claimed: readonly number[]): void {
+  /** Adds the missing seats, and removes those that are no longer wanted and empty. `claimed`: the indexes that the node has. `auto`: the number for `copies: auto`. */
+  arrange(claimed: readonly number[], auto = 1): void {
     if (this.seats.some(({ failedStarts }) => failedStarts >= UNFIT.failedStarts))
       this.#unfitMs = this.#deps.clock.nowMs()
-    const indexes = new Set(this.#indexes(claimed))
+    const indexes = new Set(this.#indexes(claimed, auto))
     for (const seat of this.seats) seat.isWanted = indexes.delete(seat.index)
     const added = Array.from(
       indexes,
@@ -123,13 +137,18 @@ export class CommandCode {
     this.seats = [...this.seats.filter(({ isWanted, copy }) => isWanted || copy), ...added]
   }
 
-  #indexes(claimed: readonly number[]): readonly number[] {
-    const { pin, copies, count = copies } = this.config
+  #indexes(claimed: readonly number[], auto: number): readonly number[] {
+    const { pin, copies, count = copies === 'auto' ? auto : copies } = this.config
     if (this.#isDev)
       return count > 0 && devNodeOf(this.config, this.#source.all.map) === this.#node ? [0] : []
     if (pin && !pin.includes(this.#node)) return []
     if (this.isCounted) return claimed.filter((index) => index < count)
-    return Array.from({ length: count }, (_, index) => index)
+    const indexes = Array.from({ length: count }, (_, index) => index)
+    if (copies !== 'auto') return indexes
+    // The copy that serves must not end in place of one that does not start.
+    const wanted = this.seats.filter(({ isWanted }) => isWanted)
+    const kept = wanted.toSorted((a, b) => Number(b.isReady) - Number(a.isReady))
+    return [...new Set([...kept.map(({ index }) => index), ...indexes])].slice(0, count)
   }
 
   get name(): string {
@@ -205,9 +224,8 @@ export class CommandCode {
   start(seat: Seat, current: Pick<Config, 'secretVariables'>, followsUncounted: boolean): void {
     const { config } = this
     const { all } = this.#source
-    const { release, jobs } = all
+    const { release } = all
     const secretVariables = [all, current].flatMap((each) => each.secretVariables ?? [])
-    const file = join(dirname(jobs.output), 'commands', `${this.#node}-${this.name}-${seat.index}`)
     // Elsewhere, the store gives the token.
     const token = this.#isDev && config.count === 1 && { [FENCING_TOKEN]: String(Date.now()) }
     seat.start({
@@ -223,7 +241,7 @@ export class CommandCode {
       probe: this.#probe,
       isNew: this.#isNew && !seat.hasBeenReady,
       isPushed: release !== undefined,
-      groupFile: config.lifecycle === 'stop-first' ? file : undefined,
+      groupFile: config.lifecycle === 'stop-first' ? `${this.file}-${seat.index}` : undefined,
     })
   }
 

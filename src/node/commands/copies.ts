@@ -15,6 +15,7 @@ import type { Tally } from '../../wire/trial.ts'
 import { FIRST_GENERATION } from '../processes/code-images.ts'
 import { GENERATIONS_MAX, GRACE_MS } from '../running-work/old-processes.ts'
 import { AskingFronts } from './asking-fronts.ts'
+import type { AutoCopies } from './auto-copies.ts'
 import type { Claimant } from './claimant.ts'
 import type { Wish } from './claims.ts'
 import { closingStep } from './closing.ts'
@@ -34,6 +35,8 @@ export interface CopiesDeps {
   readonly runner: CopyRunner
   /** Absent: no command with a `count` gets a copy. */
   readonly claimant?: Claimant
+  /** Absent: a command with `copies: auto` has one copy. */
+  readonly auto?: AutoCopies
   readonly untilAnswer: SeatDeps['untilAnswer']
   readonly finishTime: Pick<FinishTime, 'endOf' | 'deadlineOf'>
   readonly clock: Clock
@@ -108,7 +111,10 @@ export class Copies {
     return this.all.flatMap((code) =>
       code.seats
         .filter(({ copy }) => copy !== undefined || this.isWanted(code))
-        .map((seat) => code.infoOf(seat)),
+        .map((seat) => ({
+          ...code.infoOf(seat),
+          ...(this.#deps.auto?.isFull(code) && { isFull: true as const }),
+        })),
     )
   }
 
@@ -125,6 +131,8 @@ export class Copies {
   get isStarting(): boolean {
     return this.accepted.codes.values().some((code) => {
       if (!this.isWanted(code) || (code.isCounted && !this.#awaitsClaims)) return false
+      // The copies that it adds leave the node ready.
+      if (code.isAuto && code.seats.some(({ hasBeenReady }) => hasBeenReady)) return false
       return (
         this.#awaitsClaims?.(code) || code.seats.some((seat) => !seat.hasBeenReady && !seat.failure)
       )
@@ -377,7 +385,18 @@ export class Copies {
     const ms = Math.min(nowMs - lastMs, ROUND_MS.settled)
     this.#fronts.age(ms)
     // Under `aries dev`, a silent copy may be stopped in a debugger.
-    if (!this.#init.isDev) for (const code of this.#all) code.watch(ms, this.#init.config())
+    if (this.#init.isDev) return
+    this.#deps.auto?.step(ms, {
+      accepted: this.accepted.codes,
+      all: this.all,
+      isHeld:
+        this.isDeploying ||
+        this.#replaced.size > 0 ||
+        this.isStopping ||
+        this.#init.standing() !== 'good',
+      trafficOf: (command) => this.#fronts.trafficOf(command),
+    })
+    for (const code of this.#all) code.watch(ms, this.#init.config())
   }
 
   #schedule(): void {
@@ -455,7 +474,8 @@ export class Copies {
   #advance(code: CommandCode): void {
     const { name, isCounted } = code
     const isWanted = this.isWanted(code)
-    code.arrange((isCounted && this.#deps.claimant?.indexesOf(name, this.stopsFirst(name))) || [])
+    const claimed = isCounted && this.#deps.claimant?.indexesOf(name, this.stopsFirst(name))
+    code.arrange(claimed || [], code.isAuto ? this.#deps.auto?.copiesOf(code, this.all) : undefined)
     const followsUncounted = code.among(this.accepted.codes)?.isCounted === false
     for (const seat of code.seats) {
       const { copy } = seat

@@ -340,7 +340,7 @@ export class CopyRun {
       const found = programs.running.map(
         ({ start, state, silence }) => `${start.config.command} ${silence?.kind ?? state}`,
       )
-      if (!isDeepStrictEqual(found, Array(copies).fill(`${command} ready`)))
+      if (!isDeepStrictEqual(found, Array(Number(copies)).fill(`${command} ready`)))
         violate(`C6 ${id} runs [${found}], and not ${copies} of ${command}`)
     }
     const ids = this.#nodes.flatMap(({ programs }) => programs.running.map(({ start }) => start.id))
