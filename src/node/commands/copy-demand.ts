@@ -117,7 +117,8 @@ export class CopyDemand {
   }
 
   waitsIn(period: Period, copies: number): boolean {
-    const { inFlight, meanMs = 0, cpu } = period
+    // Where nothing was answered, the requests have taken the whole period.
+    const { inFlight, meanMs = period.ms, cpu } = period
     if (inFlight <= copies) return false
     if (cpu >= ONE_CORE.from * copies && cpu <= ONE_CORE.to * copies) return true
     const { ms, ofBest, ofMean } = WAIT_MIN

@@ -160,7 +160,7 @@ export function run(scene: Scene, seed: number): Run {
       }
       const ready = node.copies.filter(isReady)
       const copy = ready[Math.floor(random.next() * ready.length)]!
-      const done = () => (own.tookMs = clock.nowMs() - own.sentMs + 3 * random.next())
+      const done = () => (own.tookMs = clock.nowMs() - own.sentMs + 2 + 20 * random.next())
       probe = own
       if (program.queuesItself) done()
       else pass(copy.slots, 0.01, () => pass(copy.threads, 0.01, done))
