@@ -77,6 +77,8 @@ export function prepareImage(image: Image): string {
 
 export class Debian {
   readonly root: string
+  /** Then a boot does not wait for its services, because a node without its store never finishes its start. */
+  lacksStore = false
   /** Without systemd on this machine, nspawn stays in the cgroup in which it starts, so it gets one of its own. */
   readonly #cgroups: readonly string[]
   readonly #options: readonly string[]
@@ -129,7 +131,8 @@ export class Debian {
     const hasBooted = async (): Promise<boolean> => {
       // Until nspawn has changed the root of its child, a command would run on this machine's files.
       if (readFileSync(`/proc/${this.#init}/comm`, 'utf8') !== 'systemd\n') return false
-      return /^(running|degraded)/.test((await this.try('systemctl is-system-running')).stdout)
+      const state = (await this.try('systemctl is-system-running')).stdout.trim()
+      return ['running', 'degraded'].includes(state) || (this.lacksStore && state === 'starting')
     }
     await until('Debian has booted', hasBooted, 180_000)
   }

@@ -38,10 +38,10 @@ export default async (t: Test, lab: Lab): Promise<void> => {
 
     await survivesPowerCut(t, b.address, a)
     t.match(await laptop.run('aries status'), /one machine: no, because the store's standby/)
-    await laptop.run(`echo >> server.js; aries push --trial 0; echo red | aries env set COLOR --trial 0
+    await laptop.run(`echo >> server.js; aries push --trial 0; echo red | aries env set SHADE --trial 0
       aries releases; aries run -- true`)
     t.equal(
-      await lab.get(`http://${d.address}/env/COLOR`),
+      await lab.get(`http://${d.address}/env/SHADE`),
       'red',
       'commands work without the first machine',
     )
@@ -49,10 +49,11 @@ export default async (t: Test, lab: Lab): Promise<void> => {
     await laptop.run('echo a long secret | aries backup --output ../shop.backup')
 
     await Promise.all([b, c, d].map((server) => server.cutPower()))
+    d.lacksStore = true
     await d.boot()
     await servesCertificate(d)
     t.equal(
-      await lab.get(`http://${d.address}/env/COLOR`),
+      await lab.get(`http://${d.address}/env/SHADE`),
       'red',
       'a machine serves without the store',
     )
