@@ -68,6 +68,7 @@ export function figureFiles(folder = join(ROOT, 'docs/figures')): GeneratedFile[
       killed: killedParts(folder),
       outage: plainTables(folder, 'outage'),
     }),
+    filled('docs/results/ssh.md', { times: plainTables(folder, 'ssh') }),
     filled('docs/results/running-work.md', {
       answers: plainTables(folder, 'long-answers'),
       reboot: rebootParts(folder),

@@ -55,6 +55,13 @@ const COLUMNS = {
     writesS: 'new writes after, s',
     echoesS: 'all waiting messages after, s',
   },
+  ssh: {
+    larger: 'the larger project',
+    command: 'command',
+    smallS: 'small, s',
+    largeS: 'larger, s',
+    moreS: 'more, s',
+  },
   push: {
     project: 'project',
     change: 'change',
