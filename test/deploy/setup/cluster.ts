@@ -15,7 +15,7 @@ const CLIENTS = [
   ['commands', 'GET', '/'],
   ['commands', 'GET', '/'],
   ['singleCopy', 'GET', '/single'],
-  ...[...'abcd'].map((key) => ['workers', 'POST', `/counter/${key}`] as const),
+  ...['a', 'b', 'c', 'd'].map((key) => ['workers', 'POST', `/counter/${key}`] as const),
 ] as const
 export const PSQL = 'runuser -u postgres -- env -C / psql -XAt'
 
