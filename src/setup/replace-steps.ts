@@ -110,7 +110,7 @@ export const setPasswordsStep = (host: string, { monitor }: Store): Step => ({
 } | timeout 60 ${PSQL}
 pgpass=/var/lib/postgresql/.pgpass
 echo "$failover" | ${AS_POSTGRES} sh -ec '${KEEP}; read -r new
-keep "$1" "$(grep -Ev "^[*:]{6}(autoctl_node|pgautofailover_replicator):" "$1"; printf "*:*:*:%s:$new\\n" autoctl_node pgautofailover_replicator)
+keep "$1" "$(sed -E "/^[*:]{6}(autoctl_node|pgautofailover_replicator):/d" "$1"; printf "*:*:*:%s:$new\\n" autoctl_node pgautofailover_replicator)
 "' sh $pgpass
 keep ${FAILOVER_FILE} "$failover"
 systemctl try-restart aries-postgres-watcher`,
