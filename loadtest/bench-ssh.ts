@@ -1,6 +1,7 @@
 /** Times the commands that operate a machine through SSH, each for a small project and a larger one in turn. */
 import { execFileSync, spawnSync } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
+import { utimesSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { SshLab } from '../test/helpers/sshd.ts'
@@ -65,13 +66,15 @@ async function compare(larger: string, pair: readonly RemoteProject[], steps: re
   return rows
 }
 
+/** They count as installed an hour ago, because a push does not remember files that are less than a minute old. */
 function addPackages({ fleet }: RemoteProject, files: number): void {
+  const installed = new Date(Date.now() - 3_600_000)
   for (let i = 0; i < files; i++) {
     const [name, n] = [`p${Math.floor(i / FILES_PER_PACKAGE)}`, i % FILES_PER_PACKAGE]
     const text = randomBytes(FILE_BYTES * 0.75).toString('base64')
-    if (n === 0)
-      fleet.write({ [`node_modules/${name}/package.json`]: JSON.stringify({ name, text }) })
-    else fleet.write({ [`node_modules/${name}/lib/part${n % 2}/f${n}.js`]: text })
+    const path = `node_modules/${name}/${n === 0 ? 'package.json' : `lib/part${n % 2}/f${n}.js`}`
+    fleet.write({ [path]: n === 0 ? JSON.stringify({ name, text }) : text })
+    utimesSync(join(fleet.project, path), installed, installed)
   }
 }
 

@@ -36,8 +36,8 @@ const ALWAYS_LEFT_OUT: readonly (readonly [RegExp, string])[] = [
 /** The reasons to leave a file out that also hold for its other names. */
 const SECRET = ['secrets', 'a key']
 const BUFFER_BYTES = 1024 ** 2
-/** See `FileMemo`. It takes about 20 ms. */
-const RECHECKED_BYTES = 4 * 1024 ** 2
+/** Through a memory mapping, a program changes a file without new times until the kernel has flushed it. */
+const FLUSH_MS = 60_000
 
 export interface Packed {
   readonly release: string
@@ -74,7 +74,7 @@ export function pack(settings: ProjectSettings, keys: readonly string[]): Packed
   const packages = new SparePackages(folder, settings)
   const cache = ProjectCache.of(folder)
   const terms = JSON.stringify([VERSION, keys, packages.terms, ignoreText, [...named]])
-  const memo = new FileMemo<Found>(terms, cache?.memoFile, RECHECKED_BYTES)
+  const memo = new FileMemo<Found>(terms, cache?.memoFile, FLUSH_MS)
   const walk = new Walk(folder, whyLeftOut, new KeySearch(keys), packages, memo)
   for (const [file, why] of settings.leftOut) if (SECRET.includes(why)) walk.noteSecret(file, why)
   const { entries, leftOut, rewritten } = walk.run()

@@ -6,9 +6,9 @@ import { hash } from 'node:crypto'
 import * as fs from 'node:fs'
 import { bytesOf, type Entry } from './manifest.ts'
 
-/** ext4, XFS, Btrfs, ZFS, F2FS, bcachefs, tmpfs and overlays. FAT has no change time, and that of a shared folder may be old or made up. */
+/** ext4, XFS, Btrfs, ZFS, F2FS, bcachefs and overlays. FAT has no change time, that of a shared folder may be old or made up, and tmpfs flushes no mapping. */
 const LOCAL_FILE_SYSTEMS = [
-  0xef53, 0x58465342, 0x9123683e, 0x2fc12fc1, 0xf2f52010, 0xca451a4e, 0x01021994, 0x794c7630,
+  0xef53, 0x58465342, 0x9123683e, 0x2fc12fc1, 0xf2f52010, 0xca451a4e, 0x794c7630,
 ]
 /** Two changes within one tick of the kernel's clock get the same time. */
 export const TICK_MS = 50
@@ -16,8 +16,6 @@ export const TICK_MS = 50
 const COARSE_TICK_MS = 2_000
 /** A write sets the times when it begins, and copies at least this fast. */
 const WRITTEN_BYTES_PER_MS = 50_000
-/** Through a memory mapping, a program changes a file without new times until the kernel has flushed it. */
-const FLUSH_MS = 60_000
 const HASH_LENGTH = 64
 const LARGE = { entries: 1_000, bytes: 16 * 1024 ** 2 }
 
@@ -28,7 +26,6 @@ type Row<T> = readonly [
   bytes: number,
   modifiedMs: number,
   changedMs: number,
-  readMs: number,
   found: T,
 ]
 
@@ -43,14 +40,14 @@ export class FileMemo<T> {
   /** Those that `get` has confirmed, or `set` has added. */
   readonly #current: Row<T>[] = []
   readonly #isLocal = new Map<number, boolean>()
-  #recheckedBytes: number
+  readonly #quietMs: number
 
   /**
    * `terms`: all else that the findings depend on. A `file` with other terms, of another user, or with any damage counts as empty.
-   * `recheckedBytes`: so much is read once more of the files that may not have been flushed when they were read.
+   * `quietMs`: a file is remembered only if it was modified at least so long before it was read.
    */
-  constructor(terms: string, file?: string, recheckedBytes = 0) {
-    this.#recheckedBytes = recheckedBytes
+  constructor(terms: string, file?: string, quietMs = 0) {
+    this.#quietMs = quietMs
     this.#terms = terms
     try {
       if (file === undefined) return
@@ -78,13 +75,8 @@ export class FileMemo<T> {
       row[4] === mtimeMs &&
       row[5] === ctimeMs
     if (!isSame) return undefined
-    if (Math.abs(row[6] - mtimeMs) < FLUSH_MS && size < this.#recheckedBytes) {
-      // Opening a small file costs as much as reading this much.
-      this.#recheckedBytes -= Math.max(size, 8_192)
-      return undefined
-    }
     this.#current.push(row)
-    return row[7]
+    return row[6]
   }
 
   /** `readMs`: the time of day before `stats` were taken and the file was read. */
@@ -92,10 +84,10 @@ export class FileMemo<T> {
     const { dev, ino, size, mtimeMs, ctimeMs } = stats
     const mayChangeUnseen =
       readMs - ctimeMs < (ctimeMs % 1_000 === 0 ? COARSE_TICK_MS : TICK_MS) ||
-      Math.abs(readMs - mtimeMs) < size / WRITTEN_BYTES_PER_MS
+      Math.abs(readMs - mtimeMs) < this.#quietMs + size / WRITTEN_BYTES_PER_MS
     if (mayChangeUnseen || !this.#isLocal.getOrInsertComputed(dev, () => isOnLocalDisk(path)))
       return
-    const row: Row<T> = [name, dev, ino, size, mtimeMs, ctimeMs, readMs, found]
+    const row: Row<T> = [name, dev, ino, size, mtimeMs, ctimeMs, found]
     this.#rows.set(name, row)
     this.#current.push(row)
   }
