@@ -77,12 +77,12 @@ async function work(): Promise<object> {
     else if (job === 'renew') renewTimes(folder, release, oldReleases[0]!)
     else if (job === 'discard') draft.discard()
     else {
-      retire(folder, releases)
+      if (job === 'retire') retire(folder, release)
       deleteReleases(folder, releases)
     }
     return {}
   } catch (thrown) {
-    if (!['delete', 'verify', 'assets', 'renew', 'spare'].includes(job!)) draft.discard()
+    if (!['delete', 'retire', 'verify', 'assets', 'renew', 'spare'].includes(job!)) draft.discard()
     const { code } = thrown as NodeJS.ErrnoException
     const isFull = code === 'ENOSPC' || code === 'EDQUOT'
     const error = isFull ? new Error(`the disk of ${folder} is full`) : thrown

@@ -24,7 +24,16 @@ import {
 import type { Offer } from '../shared/steps.ts'
 import { addOnProblem } from './add-ons.ts'
 import type { Objects } from './objects.ts'
-import { hasRoomForSpare, makeRoom, objectOf, readJson, remove, SPARE, unless } from './room.ts'
+import {
+  deleteReleases,
+  hasRoomForSpare,
+  makeRoom,
+  objectOf,
+  readJson,
+  remove,
+  SPARE,
+  unless,
+} from './room.ts'
 
 /** What members need to know of a release without reading its manifest. */
 export interface Summary extends Omit<Manifest, 'entries'> {
@@ -54,6 +63,7 @@ interface Progress {
 export class Draft {
   readonly #folder: string
   readonly #draft: string
+  readonly #unfinishedSpare: string
   readonly #release: string
   readonly #objects: Objects
 
@@ -62,6 +72,7 @@ export class Draft {
     this.#objects = objects
     this.#folder = folder
     this.#draft = join(folder, `draft-${member}`)
+    this.#unfinishedSpare = join(folder, `${SPARE}-${member}`)
     this.#release = release
   }
 
@@ -136,6 +147,7 @@ export class Draft {
 
   discard(): void {
     for (const ending of ['.progress', '.manifest', '.summary', '']) remove(this.#draft + ending)
+    remove(this.#unfinishedSpare)
   }
 
   #complete(manifest: Manifest, arrived: readonly Entry[], progress: Progress): void {
@@ -234,6 +246,8 @@ export async function prepareSpare(
   remove(root)
   try {
     const absent = startFromSpare(folder, root, entries, objects)
+    // The folder may be that of a deleted release, whose contents it has kept on the disk.
+    deleteReleases(folder, [])
     if (!hasRoomForSpare(folder, absent)) return undefined
     add(root, absent, objects)
     lock(absent.flatMap(([path, kind]) => (kind === 'folder' ? `${root}/${path}` : [])))
@@ -248,7 +262,7 @@ export async function prepareSpare(
   }
 }
 
-/** Creates `root`, from the spare folder if there is one, with nothing but intact entries. Returns the other entries. */
+/** Moves the spare folder to `root`, if there is one, and leaves nothing but intact entries in it. Returns the other entries. */
 function startFromSpare(
   folder: string,
   root: string,
@@ -256,7 +270,7 @@ function startFromSpare(
   objects: Objects,
 ): readonly Entry[] {
   unless(['ENOENT'], () => fs.renameSync(join(folder, SPARE), root))
-  if (fs.mkdirSync(root, { recursive: true }) !== undefined) return entries
+  if (!fs.existsSync(root)) return entries
   const absent = new Map(entries.map((entry) => [entry[0], entry]))
   const prune = (parent: string): void => {
     for (const found of fs.readdirSync(`${root}/${parent}`, { withFileTypes: true })) {
@@ -285,14 +299,14 @@ function startFromSpare(
   } catch {
     // Somebody has left something in it that this user cannot remove.
     fs.renameSync(root, join(folder, `trash-${randomUUID()}`))
-    fs.mkdirSync(root)
     return entries
   }
   return [...absent.values()]
 }
 
-/** Returns an entry for each content that the machine lacks. */
+/** Creates `root` if need be. Returns an entry for each content that the machine lacks. */
 function add(root: string, entries: readonly Entry[], objects: Objects): Entry[] {
+  fs.mkdirSync(root, { recursive: true })
   const missing = new Map<string, Entry>()
   const writable = new Set<string>()
   for (const entry of entries) {

@@ -252,7 +252,10 @@ export class ReleaseFolder {
     const present = await this.releases()
     const kept = (await this.#records(own)).flatMap((each) => inUse(each, releasesToKeep))
     const unused = present.filter((release) => !kept.includes(release))
-    if (unused.length > 0) await resultOf(this.#start('delete', unused, Buffer.alloc(0)))
+    if (unused.length === 0) return
+    // Beside a small release, nothing would clear the spare folder.
+    const accepted = await this.summaryOf(own?.ledger.accepted ?? '').catch(() => undefined)
+    await resultOf(this.#start(accepted?.isLarge ? 'retire' : 'delete', unused, Buffer.alloc(0)))
   }
 
   async #records(own?: MemberRecord): Promise<MemberRecord[]> {

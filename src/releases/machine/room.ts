@@ -72,16 +72,12 @@ function bytesOnlyIn(
   return [...sizes.values()].reduce((sum, size) => sum + size, 0)
 }
 
-/** Keeps the folder of an unused large release as the spare folder, if there is none. */
-export function retire(folder: string, releases: readonly string[]): void {
-  for (const release of releases) {
-    const path = join(folder, release)
-    try {
-      if (readJson<{ isLarge?: boolean }>(`${path}.summary`).isLarge)
-        fs.renameSync(path, join(folder, SPARE))
-    } catch {
-      // It is deleted.
-    }
+/** Keeps the folder of an unused release as the spare folder, if there is none. */
+export function retire(folder: string, release: string): void {
+  try {
+    fs.renameSync(join(folder, release), join(folder, SPARE))
+  } catch {
+    // It is deleted.
   }
 }
 
