@@ -4,17 +4,27 @@ import { TargetSpeeds, type UsualLatency } from './target-speeds.ts'
 /** When so many copies fail, or most, the cause is their machine. A single broken copy must not idle the others. */
 const FAILING_COPIES = 4
 
+/** A smaller difference in the logarithm of the latencies is noise. */
+const SLOWER_LOG = 0.1
+
 let machines = 0
 
 export class Machine {
   readonly id = ++machines
   slots: readonly number[] = []
+  /** Set if requests to this machine pay for a hop: the machine of the front, which has copies, too. */
+  home: Machine | undefined
   /** When the first request since the last response of any copy was sent. Infinity: none was. */
   silentSinceMs = Number.POSITIVE_INFINITY
   readonly #speeds = new TargetSpeeds(1)
 
   get wasSlow(): boolean {
     return this.#speeds.wasSlow(0)
+  }
+
+  /** By the latest latencies, which need not rule out chance. */
+  seemsSlowerThan(other: Machine): boolean {
+    return this.#speeds.recentLogs[0]! > other.#speeds.recentLogs[0]! + SLOWER_LOG
   }
 
   sent(nowMs: number): void {

@@ -29,6 +29,13 @@ const SLOW_START_MIN = 0.1
 /** Requests in the moving means of `RouteHistory`. */
 const HISTORY_SAMPLES = 10
 
+/** The price of the way to a copy on another machine, beside the latency of the route without a queue. */
+const HOP_MS = 0.5
+/** With more, a request would wait behind another one while a copy is idle. */
+const HOP_FACTOR_MAX = 2
+/** One of so many requests pays no price for the hop, so that the speed of the other machines stays known. */
+const FREE_HOP_CHOICES = 32
+
 /** A target is full at this many requests for each one that it serves at a time. */
 const QUEUED_PER_THREAD = 64
 
@@ -110,6 +117,8 @@ export class RouteHistory {
   /** No target counts as faster than this, because a fast response may be a wrong one. */
   slownessMin = 0
   choices = 0
+  /** A choice binds the client, so it must spread the clients whatever the load is now. */
+  isSticky = false
   /** Time of the last success. A target counts as silent only while others respond. */
   answeredMs = Number.NEGATIVE_INFINITY
   /** The targets of the last choice: the first `openCount` of `open`. */
@@ -500,7 +509,8 @@ export class RequestChooser {
       (machine.silentSinceMs < silentMs || (machine.wasSlow && this.#slownesses[slot]! <= 1))
     )
       silence = machine.slots.reduce((sum, copy) => sum + this.loads.inFlight[copy]!, 1)
-    const work = Math.max(this.#slownesses[slot]!, history.slownessMin) * queueCost * silence
+    let work = Math.max(this.#slownesses[slot]!, history.slownessMin) * queueCost * silence
+    if (machine?.home !== undefined) work *= this.#hopFactor(machine, machine.home, history)
     if (blame === 0 && lasting === 0) return work
     const failureMs = Math.max(FAILURE_MS, FAILURE_LATENCIES * Math.exp(latency.logMean))
     // With the square, rare failures only keep a target from requests that others have room for.
@@ -511,6 +521,12 @@ export class RequestChooser {
     const size = this.loads.capacities[slot]! || 1
     const lastingCost = (connections + 1) / size + FAILURE_CONNECTIONS * (hangs ? 1 : risk)
     return lasting === 1 ? lastingCost : (1 - lasting) * shortCost + lasting * lastingCost
+  }
+
+  #hopFactor(machine: Machine, home: Machine, history: RouteHistory): number {
+    if (history.isSticky || history.choices % FREE_HOP_CHOICES === 0) return 1
+    if (!this.isHealthy(home.slots[0]!) || home.seemsSlowerThan(machine)) return 1
+    return Math.min(1 + HOP_MS / Math.exp(history.latency.logMean), HOP_FACTOR_MAX)
   }
 
   /** The cost without cached parts. */

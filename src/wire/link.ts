@@ -5,12 +5,14 @@
  */
 
 import { Duplex } from 'node:stream'
+import { owned } from '../base/lent-bytes.ts'
 import type { Connection, DirectStream } from '../net/connection.ts'
 import { keepAlive } from '../net/keep-alive.ts'
 import { canBeRead } from '../net/member-tls.ts'
 import { reset } from '../net/reset.ts'
 import { type SendState, sendState } from '../net/send-progress.ts'
 import { Outbox, type StreamHandler, setHandler } from '../net/sockets.ts'
+import { limitUnsent } from '../net/unsent.ts'
 import { StreamList } from './stream-list.ts'
 
 /** Stream numbers only increase. */
@@ -23,6 +25,8 @@ const RESET = 4
 const WINDOW = 5
 /** The sender accepts no more streams: neither the one with this number nor any later one. */
 const CLOSE = 6
+/** The sender has opened the connection to which it passes the stream. Only relays send it. */
+const CONNECTED = 7
 
 const HEADER_BYTES = 8
 const STREAM_MAX = 0x7fffffff
@@ -36,6 +40,14 @@ const TURN_BYTES = 16_384
 /** Larger writes are queued and wait for the stream's turn. */
 const DIRECT_BYTES_MAX = 32_768
 
+/** A small piece that waits would keep the whole read in memory, with the data of other streams. */
+function alone(piece: Buffer): Buffer {
+  if (2 * piece.length >= piece.buffer.byteLength) return piece
+  const copy = Buffer.allocUnsafeSlow(piece.length)
+  piece.copy(copy)
+  return copy
+}
+
 type Reader = (this: Duplex, chunk: Buffer) => unknown
 
 /**
@@ -46,6 +58,10 @@ export class MuxStream extends Duplex implements DirectStream {
   readonly id: number
   /** The peer rejected the stream without processing any of it. */
   isRefused = false
+  /** The peer has closed the stream before its end. Otherwise the link was lost, or this side has closed it. */
+  wasReset = false
+  /** Set by an opener that waits for `connect`, which follows `confirm` of the peer. */
+  connecting = false
   /** The link is closing. This stream closes after its current exchange. */
   isRetired = false
   onRetired: (() => void) | undefined
@@ -67,6 +83,7 @@ export class MuxStream extends Duplex implements DirectStream {
   #onFinished: (() => void) | undefined
   #sentEnd = false
   #gotEnd = false
+  #isConfirmed = false
   #reader: Reader | undefined
   #paused: Buffer[] = []
   #isReleasing = false
@@ -86,6 +103,11 @@ export class MuxStream extends Duplex implements DirectStream {
   /** The link batches frames anyway. */
   setNoDelay(): this {
     return this
+  }
+
+  /** Tells the opener that the connection behind the stream is open. */
+  confirm(): void {
+    if (!this.destroyed) this.#link.send(CONNECTED, this.id, 0)
   }
 
   /** The next write begins a request. */
@@ -114,7 +136,7 @@ export class MuxStream extends Duplex implements DirectStream {
       return
     }
     this.request = undefined
-    this.#queue.push(typeof data === 'string' ? Buffer.from(data, 'latin1') : data)
+    this.#queue.push(typeof data === 'string' ? Buffer.from(data, 'latin1') : owned(data))
     this.#queuedBytes += length
     if (this.#window > 0) this.#link.schedule(this)
   }
@@ -199,7 +221,23 @@ export class MuxStream extends Duplex implements DirectStream {
     while (this.#paused.length > 0 && !this.isPaused() && !this.destroyed) {
       this.#consume(this.#paused.shift()!)
     }
-    if (this.#gotEnd && this.#paused.length === 0) this.#end()
+    if (this.#paused.length > 0) return
+    if (this.wasReset) this.destroy()
+    else if (this.#gotEnd) this.#end()
+  }
+
+  /** For the link: see `confirm`. */
+  confirmed(): void {
+    this.connecting = false
+    this.#isConfirmed = true
+    this.emit('connect')
+  }
+
+  /** For the link. A stream that stands for a TCP connection can be read up to the reset, as that connection can. */
+  receivedReset(): void {
+    this.wasReset = true
+    if (this.#isConfirmed && this.#paused.length > 0) this.retire()
+    else this.destroy()
   }
 
   /** For the link: the peer rejected the stream. */
@@ -218,7 +256,7 @@ export class MuxStream extends Duplex implements DirectStream {
   received(piece: Buffer): boolean {
     if (this.destroyed || this.#gotEnd) return true
     if (this.#reader !== undefined && (this.#paused.length > 0 || this.isPaused())) {
-      this.#paused.push(piece)
+      this.#paused.push(alone(piece))
       return false
     }
     return this.#consume(piece)
@@ -303,6 +341,8 @@ export class MuxLink implements StreamHandler {
   readonly #streams = new StreamList<MuxStream>()
   /** Streams with queued data, in the order of their turns. */
   readonly #queue = new Set<MuxStream>()
+  /** From then on, data for another machine waits here, where the streams take turns. */
+  #hasHadTurns = false
   /** Number of the newest stream. */
   #last = 0
   readonly #header = Buffer.alloc(HEADER_BYTES)
@@ -425,6 +465,8 @@ export class MuxLink implements StreamHandler {
   }
 
   schedule(stream: MuxStream): void {
+    if (!this.#hasHadTurns && 'encrypted' in this.#socket) limitUnsent(this.#socket)
+    this.#hasHadTurns = true
     this.#queue.add(stream)
     if (!this.#flushing) this.#flushing = setImmediate(this.#flush)
   }
@@ -514,7 +556,7 @@ export class MuxLink implements StreamHandler {
     const id =
       ((bytes[at + 4]! << 24) | (bytes[at + 5]! << 16) | (bytes[at + 6]! << 8) | bytes[at + 7]!) >>>
       0
-    if (kind < OPEN || kind > CLOSE || id === 0 || id > STREAM_MAX) {
+    if (kind < OPEN || kind > CONNECTED || id === 0 || id > STREAM_MAX) {
       throw new RangeError(
         `protocol error between members: a frame has an invalid kind (${kind}) or stream id (${id}), so the connection is closed; if this repeats, report it as a bug`,
       )
@@ -538,9 +580,10 @@ export class MuxLink implements StreamHandler {
     if (stream === undefined) return
     if (kind === END) stream.receivedEnd()
     else if (kind === WINDOW) stream.addCredit(value)
+    else if (kind === CONNECTED) stream.confirmed()
     else {
       this.#streams.delete(stream)
-      stream.destroy()
+      stream.receivedReset()
     }
   }
 

@@ -96,7 +96,7 @@ const COLUMNS = {
     copies: 'copies',
     proxy: 'proxy',
     perSecond: 'requests a second',
-    percent: '% of the upstreams',
+    percent: '% of the second proxy',
     cpuUs: 'CPU of the proxy for a request, µs',
     relayUs: 'of the relay, µs',
   },

@@ -62,7 +62,9 @@ interface UpstreamGroupDeps {
 }
 
 export interface UpstreamGroupInit
-  extends Partial<Pick<CompiledBackend, 'backendName' | 'closeWhenDown' | 'activeStandby'>> {
+  extends Partial<
+    Pick<CompiledBackend, 'backendName' | 'closeWhenDown' | 'activeStandby' | 'sticky'>
+  > {
   readonly items: readonly UpstreamItem[]
   readonly forwarder: 'aries' | 'http-proxy'
   /** When the healthy fraction falls below this, requests go to all upstreams. */
@@ -121,6 +123,7 @@ export class UpstreamGroup {
     this.#items = init.items
     this.#commandUrl = init.items[0]?.upstreams.find(({ isCommand }) => isCommand)?.url
     this.name = init.backendName
+    this.history.isSticky = init.sticky !== undefined
     this.closesWhenDown = init.closeWhenDown === true
     this.#hasStandbys = init.activeStandby === true
   }

@@ -12,6 +12,7 @@ import {
   SAFE_METHODS,
   type Silence,
 } from '../../wire/repeating.ts'
+import { LARGE_BYTES } from '../copies/response-sizes.ts'
 import { SENT_HEAD_BYTES_MAX } from '../http2/limits.ts'
 import type { ClientRequest } from '../plan/client-request.ts'
 import type { AttemptFailure, AttemptOutcome, HandedOn, Picker, Refusal } from '../plan/plan.ts'
@@ -117,6 +118,8 @@ export class Attempt implements UpstreamUser, PoolWaiter {
   #interims = 0
   #interimsUntilMs = 0
   #sentMs = 0
+  /** Of the response's body, until it is known to be large. */
+  #receivedBytes = 0
   #isTargetDown = false
   #isOfEvents = false
   #idleLimit: TimeLimit = 'bodyIdleTimeoutMs'
@@ -204,6 +207,12 @@ export class Attempt implements UpstreamUser, PoolWaiter {
     const isUpstream = this.target.process === undefined
     const isLast = isUpstream && !(this.#exchange.mayRetry && this.picker.hasOther?.() === true)
     return connectTimeoutOf(times.connectTimeoutMs, isLast, untilMs - this.#engine.deadlines.nowMs)
+  }
+
+  get avoidsLink(): boolean {
+    const { upgrade, contentLength, path } = this.#head
+    if (upgrade !== undefined || contentLength >= LARGE_BYTES) return true
+    return this.target.relay?.sizes.areLarge(path) === true
   }
 
   /** A body may become too large to be kept. */
@@ -335,6 +344,10 @@ export class Attempt implements UpstreamUser, PoolWaiter {
   upstreamData(piece: Buffer): void {
     if (this.#state !== RESPONDING) return
     this.target.meter?.received(piece.length)
+    const wasSmall = this.#receivedBytes < LARGE_BYTES
+    if (wasSmall) this.#receivedBytes += piece.length
+    if (wasSmall && this.#receivedBytes >= LARGE_BYTES)
+      this.target.relay?.sizes.onLarge(this.#head.path)
     this.#exchange.responseData(piece)
   }
 
@@ -342,6 +355,7 @@ export class Attempt implements UpstreamUser, PoolWaiter {
     if (this.#state !== RESPONDING) return
     this.#finish()
     this.#recording?.ended()
+    if (this.#receivedBytes < LARGE_BYTES) this.target.relay?.sizes.onSmall(this.#head.path)
     this.picker.ended?.(trailers)
     this.#exchange.endResponse(trailers)
   }

@@ -12,6 +12,8 @@ export interface PoolWaiter {
   readonly queueTimeoutMs?: number | undefined
   /** The request needs a protocol switch, which HTTP/2 does not have. */
   readonly upgrade?: boolean
+  /** On the way to a relay, it needs a connection of its own: for a tunnel, or for a large body. */
+  readonly avoidsLink?: boolean
   /** Whether the request is sent again if the target has just closed the connection as idle. */
   readonly survivesClose?: boolean
   connected(link: UpstreamLink): void

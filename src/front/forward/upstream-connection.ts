@@ -81,7 +81,7 @@ export interface UpstreamPool {
   /** The connections belong to one client, whose login ends with them. */
   readonly isOfLogin: boolean
   opened(connection: UpstreamConnection): void
-  /** Without `error`, the time was up. That fails no request, because each has its own time limit. */
+  /** Without `error`, the time was up or the link was lost. That fails no request, because each has its own time limit. */
   openFailed(connection: UpstreamConnection, error: AriesError | undefined): void
   released(connection: UpstreamConnection): void
   closed(connection: UpstreamConnection): void
@@ -97,6 +97,13 @@ const CONNECTING = 0
 const IDLE = 1
 const BUSY = 2
 const CLOSED = 3
+
+const COPY_REFUSES = Object.assign(new Error('the copy takes no connection'), {
+  code: 'ECONNREFUSED',
+})
+const COPY_RESETS = Object.assign(new Error('the copy has reset the connection'), {
+  code: 'ECONNRESET',
+})
 
 /** Largest head of a target's response. Generous, because the target is the operator's own server. */
 export const RESPONSE_HEAD_BYTES_MAX = 262_144
@@ -270,12 +277,14 @@ export class UpstreamConnection implements StreamHandler, Timed, UpstreamLink {
       this.#pool.idled(this)
       return
     }
-    if (this.#state === CONNECTING) {
-      this.#state = CLOSED
-      this.#deadlines.delete(this)
-      this.#pool.openFailed(this, undefined)
-    }
+    if (this.#state === CONNECTING) this.#giveUpOpening()
     this.stream.destroy()
+  }
+
+  #giveUpOpening(): void {
+    this.#state = CLOSED
+    this.#deadlines.delete(this)
+    this.#pool.openFailed(this, undefined)
   }
 
   /** Gossip found the target dead. TCP may not detect that for a long time. */
@@ -336,7 +345,12 @@ export class UpstreamConnection implements StreamHandler, Timed, UpstreamLink {
   }
 
   closed(): void {
-    const { isRefused, isProcessAlive } = this.stream as Partial<MuxStream>
+    const { isRefused, isProcessAlive, wasReset } = this.stream as Partial<MuxStream>
+    if (this.isLinked && this.target.relay !== undefined && this.#state !== CLOSED) {
+      // Only a reset says something about the copy. After the loss of a link, the request tries another way.
+      if (wasReset) this.failed(this.#state === CONNECTING ? COPY_REFUSES : COPY_RESETS)
+      else if (this.#state === CONNECTING) this.#giveUpOpening()
+    }
     // Treated like a pooled connection that was closed: the request may be repeated there.
     if (isProcessAlive === true) this.reused = true
     this.#notifyLost(undefined, isRefused === true ? 'unprocessed' : 'closed')

@@ -52,7 +52,7 @@ export class UpstreamPools {
   readonly #client: ProxiedPeer | undefined
   readonly #http1 = new Map<string, TargetPool>()
   readonly #http2 = new Map<string, TargetPool>()
-  /** Pools for processes of nodes. They use streams of a link as soon as one is open. */
+  /** Pools for processes of nodes, and for copies behind relays. They use streams of a link as soon as one is open. */
   readonly #linked = new Map<string, TargetPool>()
   closing = false
 
@@ -65,12 +65,13 @@ export class UpstreamPools {
 
   /** See `TargetPool`. */
   acquire(target: Target, waiter: PoolWaiter, isNew: boolean): void {
-    const { http2, process, poolKey } = target
+    const { http2, process, relay, poolKey } = target
     let pools = this.#http1
     // A task hands a WebSocket on and opens no tunnel, so its request needs no connection of its own.
     if (waiter.upgrade !== true || process === 'pool') {
       if (http2 !== undefined) pools = this.#http2
-      else if (process !== undefined) pools = this.#linked
+      else if (process !== undefined || (relay !== undefined && waiter.avoidsLink !== true))
+        pools = this.#linked
     }
     let pool = pools.get(poolKey)
     if (pool === undefined) {
@@ -97,7 +98,7 @@ export class UpstreamPools {
 
   /** A server may wait for its idle connections before it exits. */
   closeIdleOf(poolKey: string): void {
-    for (const pools of [this.#http1, this.#http2]) pools.get(poolKey)?.closeIdle()
+    for (const pools of [this.#http1, this.#http2, this.#linked]) pools.get(poolKey)?.closeIdle()
   }
 
   targetSilent(id: string, silence: Silence): void {
@@ -124,6 +125,16 @@ export class UpstreamPools {
     return socket
   }
 
+  /** Undefined: no link is open. */
+  openLinked(target: Target): Duplex | undefined {
+    const stream = this.deps.links.open(processOf(target))
+    if (stream === undefined || target.relay === undefined) return stream
+    stream.connecting = true
+    stream.send(`${target.poolKey}\n`)
+    stream.send(this.#firstOf(target) ?? '')
+    return stream
+  }
+
   #firstOf({ sendProxy }: Target): Buffer | undefined {
     return sendProxy && proxyHeader(sendProxy, this.#client)
   }
@@ -140,8 +151,8 @@ export class UpstreamPools {
   }
 }
 
-function processOf({ id, host, port }: Target): HostAddress {
-  return { node: id, host, port }
+function processOf({ id, host, port, relay }: Target): HostAddress {
+  return relay ?? { node: id, host, port }
 }
 
 /**
@@ -151,7 +162,7 @@ function processOf({ id, host, port }: Target): HostAddress {
 const closingTargets = new WeakSet<Target>()
 
 interface Http1PoolInit {
-  /** Set for a process of a node. */
+  /** Set if its connections can be streams of a link. */
   readonly links: Links | undefined
   /** The pool has no connections, and no request waits for one. */
   readonly onEmpty: () => void
@@ -331,7 +342,7 @@ class Http1Pool implements UpstreamPool, TargetPool {
     if (this.#isFull(target)) return
     let stream: Duplex
     try {
-      stream = this.#links?.open(processOf(target)) ?? this.#pools.open(target)
+      stream = (this.#links && this.#pools.openLinked(target)) ?? this.#pools.open(target)
     } catch (thrown) {
       this.#queue.shift()?.connectFailed(toAriesError(thrown, 'ARIES_E_BAD_GATEWAY'))
       this.#removeIfEmpty()

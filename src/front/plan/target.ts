@@ -2,6 +2,8 @@
 import type { LookupFunction } from 'node:net'
 import type { Duplex } from 'node:stream'
 import type { ProxyVersion } from '../../net/proxy-protocol.ts'
+import type { HostAddress } from '../../wire/headers.ts'
+import type { ResponseSizes } from '../copies/response-sizes.ts'
 import type { TargetMeter } from '../metrics/meters.ts'
 import type { ServedFolder } from './file-answer.ts'
 
@@ -26,6 +28,8 @@ export interface Target {
   readonly process?: 'host' | 'pool'
   /** The node that runs the copy of a command. */
   readonly node?: string | undefined
+  /** For a copy on another machine, whose id is `poolKey`. */
+  readonly relay?: (HostAddress & { readonly sizes: ResponseSizes }) | undefined
   /** Connects by TLS or the `http-proxy` forwarder. `first`: sent before all other data. */
   readonly connect?: (first?: Buffer) => Duplex
   /** Set if the target speaks HTTP/2: opens a connection for it. */

@@ -11,6 +11,7 @@ import type { CopyWork } from '../../wire/copies.ts'
 import { CopyUse } from '../copies/copy-use.ts'
 import { Dismissals } from '../copies/dismissals.ts'
 import { type KnownCopies, NO_COPIES } from '../copies/known-copies.ts'
+import { ResponseSizes } from '../copies/response-sizes.ts'
 import type { Meters, TargetMeter } from '../metrics/meters.ts'
 import type { Target } from '../plan/target.ts'
 import {
@@ -143,6 +144,7 @@ export class Upstream {
       const target: Target = {
         ...this.#target,
         poolKey: `http-proxy ${this.#target.poolKey}`,
+        relay: undefined,
         connect: () => forwarder.connect(),
       }
       this.#viaHttpProxy = { target, forwarder }
@@ -180,7 +182,15 @@ export function targetOf(address: UpstreamAddress, tls?: UpstreamTls, meter?: Ta
     ...(copy && { node: copy.node }),
   }
   if (scheme === 'h2c') return { ...base, http2: (first) => connectClear(address, first) }
-  if (copy?.relay) return { ...base, connect: (first) => connectClear(address, first) }
+  if (copy?.relay) {
+    const relay = {
+      node: copy.node,
+      host: copy.relay.host,
+      port: copy.relay.port,
+      sizes: new ResponseSizes(),
+    }
+    return { ...base, relay, connect: (first) => connectClear(address, first) }
+  }
   if (scheme !== 'https' && scheme !== 'h2') return { ...base, ...(socketPath && { socketPath }) }
   const connector = new TlsConnector(address, tls)
   return {
@@ -436,6 +446,19 @@ export class Upstreams {
       for (const slot of slots) this.#chooser.setMachine(slot, machine)
       if (machine) this.#machines.set(name!, Object.assign(machine, { slots }))
     }
+    for (const [name, [first]] of byMachine) {
+      const { url, copy } = first!.address
+      if (name !== undefined)
+        this.#machines.get(name)!.home = copy!.relay ? this.#homeOf(url) : undefined
+    }
+  }
+
+  /** The copies of a command on this machine. Undefined during a trial, which needs requests at every machine. */
+  #homeOf(url: string): Machine | undefined {
+    const copies = this.#copies.servers.get(url)?.map(({ copy }) => copy) ?? []
+    if (copies.some(({ isNew }) => isNew)) return undefined
+    const own = copies.find(({ relay, weight, isClosing }) => !relay && weight > 0 && !isClosing)
+    return own && this.#machines.get(`${url} ${own.node} false`)
   }
 
   /** A renamed server keeps its slot, so that its requests still count for its limits. Returns the former server of each new id. */

@@ -77,6 +77,8 @@ const OPTIONS = {
   /** Unanswered probes after which the connection fails. */
   keepAliveProbes: [IPPROTO_TCP, 6],
   noDelay: [IPPROTO_TCP, 1],
+  /** With so many bytes that it has not sent yet, the system accepts no more. */
+  unsentBytes: [IPPROTO_TCP, 25],
   /** How many seconds `close` waits for unsent data. 0: it sends a reset. */
   linger: [SOL_SOCKET, 13],
 } as const

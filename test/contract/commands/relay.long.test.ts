@@ -68,6 +68,18 @@ async function post(path: string, cookie = '', body: string | Buffer = SECRET): 
   return response.ok ? answer : String(response.status)
 }
 
+/** Uploads `LARGE` without a length. */
+function streamTo(path: string, cookie = ''): Promise<Response> {
+  const body = new Blob([LARGE]).stream()
+  return fetch(url + path, { method: 'POST', body, duplex: 'half', headers: { cookie } })
+}
+
+/** How many TCP connections the machine of the front has opened. */
+function connectionsOfFront(): number {
+  const counters = readFileSync(`/proc/${machines.pidOf(0)}/net/snmp`, 'utf8')
+  return Number(/^Tcp: (?:-?\d+ ){4}(\d+)/m.exec(counters)![1])
+}
+
 /** The cookie of a client of the copy on that machine. */
 async function cookieFor(machine: string): Promise<string> {
   let cookie = ''
@@ -160,8 +172,50 @@ await t.test('requests, uploads and streams reach both machines', async (t) => {
 
 await t.test('a response that refuses an upload arrives', async (t) => {
   const statuses = new Set<string>()
-  for (let i = 0; i < 40; i++) statuses.add(await post('/refuse', '', LARGE).catch(String))
+  for (let i = 0; i < 20; i++) {
+    statuses.add(await post('/refuse', '', LARGE).catch(String))
+    statuses.add(await streamTo('/refuse').then(({ status }) => String(status), String))
+  }
   t.same([...statuses], ['413'])
+})
+
+await t.test('requests need no handshake, also if the copy closes each connection', async (t) => {
+  const cookie = await cookieFor(FIRST)
+  const before = connectionsOfFront()
+  const answers = new Set<string>()
+  for (let i = 0; i < 30; i++) {
+    const round = Array.from({ length: 20 }, () => post('/closing', cookie))
+    for (const answer of await Promise.all(round)) answers.add(machineIn(answer))
+  }
+  t.same([...answers], [FIRST])
+  const opened = connectionsOfFront() - before
+  t.ok(opened < 600, `the front has opened ${opened} connections, with those of its checks`)
+})
+
+await t.test('a response without a length is complete only if the copy has ended it', async (t) => {
+  t.match(await post('/unframed'), /^10\.\S+ \d+$/)
+  // `fetch` takes a reset for the end of such a response.
+  const client = connect({ host, port: WEB })
+  client.write('POST /broken HTTP/1.1\r\nHost: shop\r\nContent-Length: 0\r\n\r\n')
+  await t.rejects(text(client), { code: 'ECONNRESET' })
+})
+
+await t.test('a client that reads nothing stops its copy, and no other client', async (t) => {
+  const cookie = await cookieFor(FIRST)
+  const client = connect({ host, port: WEB }).pause()
+  client.write(`GET /flood HTTP/1.1\r\nHost: shop\r\nCookie: ${cookie}\r\n\r\n`)
+  let [bytes, sameInRow] = [0, 0]
+  await until('the copy cannot write more', async () => {
+    const before = bytes
+    bytes = Number(await post('/flooded', cookie))
+    sameInRow = bytes > 0 && bytes === before ? sameInRow + 1 : 0
+    return sameInRow === 10
+  })
+  t.ok(bytes < 32 * 2 ** 20, `it has written ${bytes} bytes`)
+  t.equal(await streamTo('/digest', cookie).then((each) => each.text()), DIGEST)
+  client.resume()
+  await until('it goes on', async () => Number(await post('/flooded', cookie)) > bytes + 2 ** 20)
+  client.destroy()
 })
 
 await t.test('gRPC has its trailers', async (t) => {
@@ -275,7 +329,12 @@ await t.test('new connections work during and after a rotation of the key', asyn
   const stop = keepPosting()
   const { key } = site
   const { socket } = await openTcp()
+  const cookie = await cookieFor(FIRST)
+  const held = post('/hold', cookie)
+  await until('the copy holds a request', async () => (await heldAt(cookie)) === 1)
   t.match(await site.aries('keys', 'rotate'), { code: 0 })
+  for (const machine of BOTH) await post('/release', await cookieFor(machine))
+  t.equal(machineIn(await held), FIRST, 'a request outlasts the old key')
   t.not(site.key, key)
   t.equal(await text(socket.end(LARGE)), DIGEST)
   await untilServedBy(BOTH, async () => {

@@ -91,6 +91,22 @@ t.test('a broken stream ends at the other side, and others continue', async (t) 
   t.equal(String((await answered)[0]), 'still here')
 })
 
+t.test('a confirmed stream that is paused can be read up to its reset', async (t) => {
+  const { near, streams } = await pair(t)
+  const stream = near.open()
+  let read = ''
+  stream.setReader((piece) => (read += piece))
+  stream.pause()
+  await until('it is open', () => streams.length === 1)
+  streams[0]!.confirm()
+  streams[0]!.send('last words')
+  streams[0]!.destroy()
+  await until('the reset has arrived', () => stream.wasReset)
+  await once(stream.resume(), 'close')
+  t.equal(read, 'last words')
+  t.notOk(stream.readableEnded)
+})
+
 t.test('a broken connection ends all streams', async (t) => {
   const lost = await pair(t)
   const stream = lost.near.open()

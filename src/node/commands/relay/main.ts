@@ -14,7 +14,7 @@ import { CopyProcess } from './copy-process.ts'
 import { Firewall } from './firewall.ts'
 import { JobProcess } from './job-process.ts'
 import type { CopyEvents, CopyStart, JobEvents, JobStart, ServedToRelay } from './relay-ipc.ts'
-import { serveRelay } from './relay-server.ts'
+import { RelayServer } from './relay-server.ts'
 
 /** A measurement reads a file for each process of the machine, and connections to copies wait meanwhile. */
 const USAGE_MS = { withCopies: 2_000, jobsOnly: 500 }
@@ -25,6 +25,7 @@ const jobs = new Map<string, JobProcess>()
 const tokens = new Tokens()
 const outbox = new Outbox((lines) => node.tell('printed', { lines }))
 const firewall = new Firewall()
+const server = new RelayServer(tokens, (id) => copies.get(id)?.address)
 let listening: Promise<void> | undefined
 /** Undefined while the node has no lease. */
 let leaseEnd: NodeJS.Timeout | undefined
@@ -58,7 +59,7 @@ function tellUsage(): void {
 /** A node that runs only jobs opens no port. After a failure, the next copy tries again. */
 async function listen(place: ListenPlace): Promise<void> {
   if (tokens.tlsKeys.length === 0) return
-  const port = await serveRelay(place, tokens, (id) => copies.get(id)?.address).catch((error) => {
+  const port = await server.listen(place).catch((error) => {
     listening = undefined
     throw error
   })
@@ -103,7 +104,9 @@ const methods = {
     clearTimeout(leaseEnd)
     leaseEnd = setTimeout(fence, Math.max(0, untilMs - machineMs()))
   },
-  tokens: (params: { tokens: MemberCredentials }) => void tokens.set(params.tokens),
+  tokens: (params: { tokens: MemberCredentials }) => {
+    if (tokens.set(params.tokens)) server.closeOldLinks()
+  },
   shutdown: () => process.exit(0),
 }
 

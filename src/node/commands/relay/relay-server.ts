@@ -1,7 +1,10 @@
 /**
- * Passes connections of fronts on other machines to copies, which need only listen on loopback. A front names the copy
- * as the server of its handshake. The handshake goes on only when the copy has accepted a connection, so a front learns
- * of a dead copy before it sends a request. No byte is passed on unless the front has the cluster key.
+ * Passes connections of fronts on other machines to copies, which need only listen on loopback. No byte is passed on
+ * unless the front has the cluster key.
+ *
+ * Requests share a link (see `RelayedStream`). For a connection of its own, a front names the copy as the server of its
+ * handshake. That handshake goes on only when the copy has accepted a connection, so a front learns of a dead copy before
+ * it sends anything.
  */
 import { createServer, type Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
@@ -15,6 +18,10 @@ import { keepAlive } from '../../../net/keep-alive.ts'
 import { TlsAcceptor } from '../../../net/member-tls.ts'
 import { belowTls, reset } from '../../../net/reset.ts'
 import { ReadAfterErrorSocket } from '../../../net/sockets.ts'
+import { HEADER, LINK_PROTOCOL } from '../../../wire/headers.ts'
+import { Fields } from '../../../wire/http1/fields.ts'
+import { MuxLink } from '../../../wire/link.ts'
+import { type FindCopy, RelayedStream } from './relayed-stream.ts'
 
 const HELLO_LIMITS = {
   bytesMax: 4_096,
@@ -27,16 +34,78 @@ const STRANGERS_MAX = 4_096
 /** How long a side may still send when the other side has ended, or has broken off. */
 const LINGER_MS = { ended: 5_000, broken: 250 }
 
-/** Resolves with its port. `find`: the address of a ready copy. */
-export function serveRelay(
-  place: ListenPlace,
-  tokens: Tokens,
-  find: (id: string) => Address | undefined,
-): Promise<number> {
-  const strangers = new Set<Socket>()
-  const handshakes = new WeakMap<Duplex, (secured: Socket) => void>()
-  const tls = new TlsAcceptor(tokens, (secured) => handshakes.get(belowTls(secured))?.(secured))
-  const open = (front: Socket, address: Address): void => {
+export class RelayServer {
+  readonly #tokens: Tokens
+  readonly #find: FindCopy
+  readonly #tls: TlsAcceptor
+  readonly #strangers = new Set<Duplex>()
+  /** What follows the handshake of a connection. */
+  readonly #handshakes = new WeakMap<Duplex, (secured: Socket) => void>()
+  /** With the token that has opened each. */
+  readonly #links = new Map<MuxLink, string | undefined>()
+
+  constructor(tokens: Tokens, find: FindCopy) {
+    this.#tokens = tokens
+    this.#find = find
+    this.#tls = new TlsAcceptor(tokens, (secured) => {
+      const front = belowTls(secured)
+      this.#strangers.delete(front)
+      this.#handshakes.get(front)?.(secured)
+    })
+  }
+
+  /** Resolves with its port. */
+  listen(place: ListenPlace): Promise<number> {
+    const server = createServer({ noDelay: true }, (front) => this.#accept(front))
+    // A connection that could not be accepted, for lack of descriptors, must not end the copies.
+    server.on('error', ignore)
+    return listenWithin(server, place, 'the relay to the commands of this node')
+  }
+
+  /** Closes the links of a key that has been removed, after their current requests. */
+  closeOldLinks(): void {
+    for (const [link, token] of this.#links) if (!this.#tokens.accept(token)) link.close()
+  }
+
+  #accept(front: Socket): void {
+    const strangers = this.#strangers
+    front.on('error', ignore).once('close', () => strangers.delete(front))
+    if (strangers.size >= STRANGERS_MAX) {
+      const [oldest] = strangers
+      strangers.delete(oldest!.destroy())
+    }
+    strangers.add(front)
+    readFirst(front, HELLO_LIMITS, nameIn, (hello) => {
+      if (hello instanceof AriesError) front.destroy()
+      else if (hello.name === '') {
+        this.#handshakes.set(front, (secured) => this.#openLink(secured))
+        this.#tls.accept(front)
+      } else this.#openOwn(front, this.#find(hello.name))
+    })
+  }
+
+  #openLink(front: Socket): void {
+    readFirst(front.on('error', ignore), HELLO_LIMITS, upgradeIn, (upgrade) => {
+      if (upgrade instanceof AriesError || !this.#tokens.accept(upgrade.token)) {
+        front.destroy()
+        return
+      }
+      front.write(
+        `HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: ${LINK_PROTOCOL}\r\n\r\n`,
+      )
+      const link = new MuxLink(front, {
+        onStream: (stream) => new RelayedStream(stream, this.#find),
+        onClose: () => this.#links.delete(link),
+      })
+      this.#links.set(link, upgrade.token)
+    })
+  }
+
+  #openOwn(front: Socket, address: Address | undefined): void {
+    if (address === undefined) {
+      front.destroy()
+      return
+    }
     const copy = new ReadAfterErrorSocket({ allowHalfOpen: true }).setNoDelay().connect(address)
     const abandon = (): void => {
       front.destroy()
@@ -44,9 +113,8 @@ export function serveRelay(
     }
     front.once('close', abandon)
     copy.on('error', ignore).once('close', abandon)
-    copy.once('connect', () => tls.accept(front))
-    handshakes.set(front, (secured) => {
-      strangers.delete(front)
+    copy.once('connect', () => this.#tls.accept(front))
+    this.#handshakes.set(front, (secured) => {
       front.off('close', abandon)
       copy.off('close', abandon)
       // Not earlier: a health check leaves during the handshake, and a program may serve one connection at a time.
@@ -55,22 +123,13 @@ export function serveRelay(
       pass(copy, secured)
     })
   }
-  const server = createServer({ noDelay: true }, (front) => {
-    front.on('error', ignore).once('close', () => strangers.delete(front))
-    if (strangers.size >= STRANGERS_MAX) {
-      const [oldest] = strangers
-      strangers.delete(oldest!.destroy())
-    }
-    strangers.add(front)
-    readFirst(front, HELLO_LIMITS, nameIn, (hello) => {
-      const address = hello instanceof AriesError ? undefined : find(hello.name)
-      if (address === undefined) front.destroy()
-      else open(front, address)
-    })
-  })
-  // A connection that could not be accepted, for lack of descriptors, must not end the copies.
-  server.on('error', ignore)
-  return listenWithin(server, place, 'the relay to the commands of this node')
+}
+
+function upgradeIn(bytes: Buffer): { token: string | undefined; used: number } | undefined {
+  const end = bytes.indexOf('\r\n\r\n')
+  if (end < 0) return undefined
+  const text = bytes.toString('latin1', 0, end + 4)
+  return { token: new Fields(text, text.indexOf('\r\n') + 2).get(HEADER.auth), used: text.length }
 }
 
 function nameIn(bytes: Buffer): { name: string; used: 0 } | undefined {
