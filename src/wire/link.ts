@@ -10,9 +10,9 @@ import type { Connection, DirectStream } from '../net/connection.ts'
 import { keepAlive } from '../net/keep-alive.ts'
 import { canBeRead } from '../net/member-tls.ts'
 import { reset } from '../net/reset.ts'
+import { limitUnsent } from '../net/ring/unsent.ts'
 import { type SendState, sendState } from '../net/send-progress.ts'
 import { Outbox, type StreamHandler, setHandler } from '../net/sockets.ts'
-import { limitUnsent } from '../net/unsent.ts'
 import { StreamList } from './stream-list.ts'
 
 /** Stream numbers only increase. */

@@ -8,6 +8,7 @@ import { join } from 'node:path'
 import { buffer, text } from 'node:stream/consumers'
 import { connect as connectTls } from 'node:tls'
 import t from 'tap'
+import { isAlive } from '../../helpers/exit.ts'
 import { canMakeMachines, inOwnNetwork, STORE_ADDRESS } from '../../helpers/machines.ts'
 import { until } from '../../helpers/until.ts'
 import { Wire } from '../../helpers/wire.ts'
@@ -309,6 +310,8 @@ await t.test('only the running requests of a killed copy fail', async (t) => {
   const [answer] = await Promise.all([1, 2, 3, 4].map(() => post('/', cookies[0])))
   process.kill(pidIn(answer!), 'SIGKILL')
   t.equal(await held[0], '502')
+  // The system closes the sockets of a process one by one, and a request that reaches one of the last is a running one.
+  await until('the process has ended', () => !isAlive(pidIn(answer!)))
   const stop = keepPosting()
   t.match(await post('/', cookies[0]), /^10\./, 'its clients go on')
   await untilServedBy(BOTH, () => post('/'))

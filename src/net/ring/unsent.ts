@@ -1,6 +1,6 @@
 import type { Duplex } from 'node:stream'
-import { loadNative } from './ring/native.ts'
-import { handleOf } from './send-progress.ts'
+import { handleOf } from '../send-progress.ts'
+import { loadNative } from './native.ts'
 
 const UNSENT_BYTES_MAX = 65_536
 
