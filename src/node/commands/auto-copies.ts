@@ -65,6 +65,8 @@ export class AutoCopies {
   /** By command, through all deploys. */
   readonly #scaled = new Map<string, Scaled>()
   readonly #fixed = new WeakMap<CommandCode, CopyDemand>()
+  /** The memory that saved numbers have claimed. Their copies start together, so none of it is in use yet. */
+  #claimedBytes = 0
 
   constructor(deps: AutoCopiesDeps) {
     this.#deps = deps
@@ -201,8 +203,10 @@ export class AutoCopies {
   #read(file: string): Scale {
     try {
       const { copies, copyPerSecond, copyBytes } = savedScale.parse(JSON.parse(systemText(file)!))
-      const fitting = Math.floor(process.availableMemory() / (2 * copyBytes))
-      return { copies: Math.max(1, Math.min(copies, fitting)), copyPerSecond }
+      const freeBytes = process.availableMemory() - this.#claimedBytes
+      const fitting = Math.max(1, Math.min(copies, Math.floor(freeBytes / (2 * copyBytes))))
+      this.#claimedBytes += 2 * fitting * copyBytes
+      return { copies: fitting, copyPerSecond }
     } catch {
       return { copies: 1 }
     }
