@@ -1,4 +1,5 @@
 /** Which address each machine has in the cluster and where the store is, or why that cannot be. */
+import { isDeepStrictEqual } from 'node:util'
 import { isLoopback } from '../base/address.ts'
 import { namesLocalService } from '../config/growth.ts'
 import { sqliteFile } from '../config/store.ts'
@@ -47,14 +48,8 @@ export function layoutOf(situation: Situation, project: Project): Layout | strin
       "two machines cannot keep a store that survives the loss of either, since neither can tell the other's death from a cut cable; name three, or bring a PostgreSQL with --store. If the project's machine only has a new address, edit `ssh` in its configuration",
     ]
 
-  // The firewalls would shut out the machines that a colleague has added.
-  const ahead = machines.find(
-    ({ facts }) => facts.map && mapOf({ ...project.map, text: facts.map }).epoch > map.epoch,
-  )
-  if (ahead)
-    return [
-      `${ahead.destination} has a later cluster file than ${formatFile(project.map.file)}; get the files that set-up has changed from your repository`,
-    ]
+  const stale = staleRefusals(machines, project)
+  if (stale.length > 0) return stale
 
   const candidates = candidatesOf(situation, project)
   const unplaced = candidates
@@ -97,6 +92,23 @@ export function layoutOf(situation: Situation, project: Project): Layout | strin
     ...(links ? linkRefusals(candidates, hosts, links) : []),
   ]
   return refusals.length > 0 ? refusals : layout
+}
+
+/** The firewalls would shut out the machines that a colleague has added. `after`: what this run makes of the project. */
+export function staleRefusals(
+  machines: readonly Machine[],
+  { map }: Project,
+  after = map,
+): string[] {
+  const ahead = machines.find(({ facts }) => {
+    const found = facts.map && mapOf({ ...map, text: facts.map })
+    return found && found.epoch > mapOf(map).epoch && !isDeepStrictEqual(found, mapOf(after))
+  })
+  return ahead
+    ? [
+        `${ahead.destination} has a later cluster file than ${formatFile(map.file)}; get the files that set-up has changed from your repository`,
+      ]
+    : []
 }
 
 export function candidatesOf(

@@ -7,7 +7,7 @@ import type { Change, Store } from './cluster-facts.ts'
 import { on } from './cluster-plan.ts'
 import { membersOf, virtualIpsOf, withChange } from './cluster-project.ts'
 import { serveStep } from './cluster-steps.ts'
-import { candidatesOf } from './layout.ts'
+import { candidatesOf, staleRefusals } from './layout.ts'
 import { chooseHosts, linkRefusals } from './links.ts'
 import { type Plan, planOf, projectSteps, refusedPlan } from './plan.ts'
 import { destinationsOf, mapOf, settingsOf } from './project.ts'
@@ -132,6 +132,9 @@ function changePlan(
   exit: readonly PlannedStep[] = [],
 ): Plan {
   const project = withChange(situation.project, change)
+  // The change raises the epoch, which would hide that the project was behind.
+  const stale = staleRefusals(situation.machines, situation.project, project.map)
+  if (stale.length > 0) return refusedPlan(situation.project, stale)
   const plan = planOf({
     ...situation,
     project,

@@ -298,3 +298,30 @@ t.test('set-up refuses to give up a machine that the cluster cannot spare', asyn
     /same version/,
   ])
 })
+
+t.test('set-up gives up no machine with files that lack the change of a colleague', async (t) => {
+  for (const { project } of [
+    plan(grown.project, [...WHOLE, bare(4)]),
+    plan(grown.project, WHOLE, { virtualIps: ['10.0.0.100'] }),
+  ]) {
+    const [a, b] = WHOLE.map((facts) => ({ ...facts, map: project.map.text })) as [Facts, Facts]
+    t.match(change(grown.project, { 1: a, 2: b, 9: bare(9) }, 3, 9), {
+      refusals: [/m1 has a later cluster file/],
+      names: /^$/,
+    })
+  }
+  const map = change(grown.project, { 1: A, 2: B, 9: bare(9) }, 3, 9).project.map.text
+  const begun = {
+    old: 'root@m3',
+    successor: 'root@m9',
+    host: '10.0.0.3',
+    heir: '10.0.0.9',
+    hadMonitor: true,
+  }
+  const changed = { ...A, map, shared: { ...A.shared, change: begun } }
+  t.same(
+    change(grown.project, { 1: changed, 2: B, 9: bare(9) }).refusals,
+    [],
+    'a colleague can finish a replacement',
+  )
+})
