@@ -88,7 +88,9 @@ export function planWithChange(situation: Situation): ChangePlan {
       `the store needs three machines, since two cannot tell the other's death from a cut cable; use \`--replace ${old} NEW\`, or add a machine first`,
     )
 
-  const change = { old, successor, host, heir, hadMonitor: store.monitor === host }
+  // This change takes the place of an unfinished one, whose servers may still lack a monitor.
+  const hadMonitor = store.monitor === host || pending?.hadMonitor === true
+  const change = { old, successor, host, heir, hadMonitor }
   const nodes = map.nodes.filter((each) => each.host === host).map(({ id }) => id)
   const plan = changePlan(situation, storeAfter(store, change), change, [
     ...(leaving.facts ? [{ ...steps.retireStep(), machine: old }] : []),

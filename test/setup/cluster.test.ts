@@ -325,3 +325,14 @@ t.test('set-up gives up no machine with files that lack the change of a colleagu
     'a colleague can finish a replacement',
   )
 })
+
+t.test('the servers join a new monitor, although another replacement comes between', async (t) => {
+  const four = plan(grown.project, [...WHOLE, bare(4)]).project
+  const D = { ...serving(4, four.map.text), shared: A.shared }
+  const first = change(four, { 1: A, 2: B, 9: bare(9), 4: D }, 3, 9)
+  const note = first.steps.find(({ name }) => name === 'note-change') as { args: readonly string[] }
+  const noted = { ...A, shared: { ...A.shared, change: JSON.parse(note.args[0]!) } }
+  const monitor = { ...bare(9), shared: C.shared }
+  const { names } = change(first.project, { 1: noted, 2: B, 9: monitor, 10: bare(10) }, 4, 10)
+  t.match(names, /note-change1 .* join-monitor1 join-monitor2 /)
+})
