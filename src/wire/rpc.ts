@@ -104,7 +104,7 @@ export interface WorkerInfo extends WorkerId {
   readonly ageMs: number
   readonly sessions: number
   readonly queued: number
-  /** Node that holds an up-to-date copy of the state; undefined when there is none. */
+  /** Node that holds an up-to-date replica of the state; undefined when there is none. */
   readonly standby?: string
   /** It accepts no requests: see `aries freeze`. */
   readonly frozen?: true

@@ -13,7 +13,7 @@ export interface StoredQuery {
 }
 
 export interface StoredWorker extends WorkerId {
-  /** The node that owns it, or owned it last. Empty: the worker was released in its sleep. */
+  /** The node that owns it, or owned it last. Empty: the worker is dormant. */
   readonly node: string
   /** False: that node is gone, or there is none. The next request gives the worker a new owner. */
   readonly ownerActive: boolean
