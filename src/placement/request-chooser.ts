@@ -525,7 +525,7 @@ export class RequestChooser {
 
   #hopFactor(machine: Machine, home: Machine, history: RouteHistory): number {
     if (history.isSticky || history.choices % FREE_HOP_CHOICES === 0) return 1
-    if (!this.isHealthy(home.slots[0]!) || home.seemsSlowerThan(machine)) return 1
+    if (home.seemsSlowerThan(machine) || !home.slots.some((slot) => this.isHealthy(slot))) return 1
     return Math.min(1 + HOP_MS / Math.exp(history.latency.logMean), HOP_FACTOR_MAX)
   }
 

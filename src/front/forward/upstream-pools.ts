@@ -41,6 +41,8 @@ interface TargetPool {
   targetDown(id: string): void
   targetSilent?(id: string, silence: Silence): void
   closeIdle(): void
+  /** Closes an idle connection if the pool has no other. */
+  closeIfOnly?(): void
   destroy(): void
 }
 
@@ -82,6 +84,9 @@ export class UpstreamPools {
           ? new Http2Pool(deadlines, { open: (to) => to.http2!(this.#firstOf(to)), onEmpty })
           : new Http1Pool(this, { links: pools === this.#linked ? links : undefined, onEmpty })
       pools.set(poolKey, pool)
+      // A program that serves one connection at a time would be held by that of the other kind.
+      if (relay !== undefined)
+        (pools === this.#linked ? this.#http1 : this.#linked).get(poolKey)?.closeIfOnly?.()
     }
     pool.acquire(target, waiter, isNew)
   }
@@ -317,6 +322,10 @@ class Http1Pool implements UpstreamPool, TargetPool {
 
   closeIdle(): void {
     for (const connection of [...this.#idle, ...this.#watched]) connection.stream.destroy()
+  }
+
+  closeIfOnly(): void {
+    if (this.#open.size === 1) this.closeIdle()
   }
 
   #streamEnded(connection: UpstreamConnection): void {
