@@ -28,7 +28,6 @@ const CLIENTS = { usual: 2, peak: 8 }
 const PEAK = { from: 0.3, to: 0.5 }
 /** The rate of the peak counts from this second of it. */
 const GROWTH_S = 30
-const CALM_REQUESTS = 50
 /** Reading the memory holds up the clients. */
 const MEMORY_EVERY_S = 3
 
@@ -102,9 +101,6 @@ async function measure(seconds: number, teardown: Teardown): Promise<Course[]> {
   shop.configure({ front: { shards: 1 }, backends, routes })
   shop.fleet.write({ 'server.js': SERVER })
   const [pm2] = await Promise.all([startPm2(shop, teardown), shop.fleet.push()])
-  // Without a calm moment, a node cannot know how quick an answer is when nothing waits.
-  for (let i = 0; i < CALM_REQUESTS; i++)
-    await Promise.all(routes.map(({ path }) => isOk(shop.web, path)))
 
   const beganMs = performance.now()
   const second = (): number => Math.floor((performance.now() - beganMs) / 1_000)

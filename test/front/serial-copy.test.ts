@@ -34,7 +34,7 @@ t.test('an idle connection makes way for a request that needs the other kind', a
     const user = { upstreamHead: () => 'body', upstreamData() {}, upstreamFlush() {} }
     const connected = (link: UpstreamConnection): void => {
       link.assign({ ...user, upstreamEnd: resolve, upstreamFailed: reject } as never)
-      link.begin({ textFor: () => 'GET / HTTP/1.1\r\nHost: shop\r\n\r\n' } as never, target)
+      link.begin({ textFor: () => 'GET / HTTP/1.1\r\nHost: shop\r\n\r\n' } as never, target, false)
       link.end('')
       link.flush()
     }

@@ -160,6 +160,13 @@ await t.test('the number stays through a trial, its undo, a push and a drain', a
   t.equal(node.ready, 4)
 })
 
+await t.test('a program that is busy from its first answer on gets more copies', async (t) => {
+  const node = new TestNode(t)
+  node.clients = 4
+  await node.pass(40)
+  t.equal(node.ready, 4)
+})
+
 await t.test('a front of 0.9.0 makes no copy come or go', async (t) => {
   const node = new TestNode(t)
   await node.load(2)

@@ -89,6 +89,8 @@ export class Period {
 export class CopyDemand {
   /** For how long requests have waited in each period. */
   waitingMs = 0
+  /** While set, many requests at once count as a wait. It ends when answers were seen without a crowd. */
+  isBlind = false
   #period = new Period()
   #fastestMs = Number.POSITIVE_INFINITY
   #bestMeanMs = Number.POSITIVE_INFINITY
@@ -104,6 +106,7 @@ export class CopyDemand {
     const isThin = isCrowded && period.answers + period.inFlight < PERIOD.requests
     if (period.ms < (isThin ? PERIOD.msMax : PERIOD.ms)) return undefined
     this.#period = new Period()
+    if (!isCrowded && Number.isFinite(this.#fastestMs)) this.isBlind = false
     if (period.answers >= PERIOD.requests / 2)
       this.#bestMeanMs = Math.min(this.#bestMeanMs, period.meanMs!)
     this.waitingMs = this.waitsIn(period, facts.copies) ? this.waitingMs + period.ms : 0
@@ -120,6 +123,7 @@ export class CopyDemand {
     // Where nothing was answered, the requests have taken the whole period.
     const { inFlight, meanMs = period.ms, cpu } = period
     if (inFlight <= copies) return false
+    if (this.isBlind && period.answers > 0) return true
     if (cpu >= ONE_CORE.from * copies && cpu <= ONE_CORE.to * copies) return true
     const { ms, ofBest, ofMean } = WAIT_MIN
     const leastMs = Math.max(ms, ofBest * Math.min(meanMs, this.#bestMeanMs), ofMean * meanMs)

@@ -83,6 +83,8 @@ export class CopyScaler {
     this.copies = copies
     this.#copyPerSecond = copyPerSecond
     this.#needs = [{ atMs: 0, copies }]
+    // If each answer waits inside the program, the fastest one says nothing, and only a try tells.
+    this.demand.isBlind = true
   }
 
   /** Without the copies of a try. */
@@ -222,6 +224,7 @@ export class CopyScaler {
     if (isMore && !helps && servedMs < warmMs) return
     if (!isWaiting && !after.isSwamped) this.#unswamped = undefined
     if (!helps) {
+      this.demand.isBlind = false
       this.#pause(few.period.perSecond)
       this.#copyPerSecond ??= copyPerSecond
       this.#isStepSmall = true
