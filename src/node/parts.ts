@@ -263,7 +263,7 @@ export function nodeParts(
       speed: () => load.speed,
       machineOf,
       drainingNodes: () => gossip.members().flatMap(({ id, meta }) => (meta.draining ? id : [])),
-      isCalm: () => lease.isSteady && !storeHealth.isFailing && !deploy.running,
+      isCalm: () => lease.incarnation !== 0 && !storeHealth.isFailing && !deploy.running,
       clock,
     },
     node,

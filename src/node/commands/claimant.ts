@@ -234,7 +234,7 @@ export class Claimant implements CopyRunner {
     const maySpread = lease.isSteady && !claimer.isDeploying
     const claims = this.#taker.take(settled, claimer.isStopping ? [] : wishes, self, maySpread)
     const isOpen =
-      maySpread && !self.isLeaving && this.#taker.hasOther({ pin: undefined }, self.node)
+      !claimer.isDeploying && !self.isLeaving && this.#taker.hasOther({ pin: undefined }, self.node)
     let table = loads.apply({ ...stored, claims }, self, isOpen && wishes.length > 0)
     const tokens = new Map<string, number>()
     for (const [id, { start, events }] of this.#held) {

@@ -75,7 +75,9 @@ export function allows({ pin }: Pick<Wish, 'pin'>, node: string): boolean {
 export function settle(claims: readonly Claim[], wishes: readonly Wish[], self: Self): Claim[] {
   return claims.flatMap((stored) => {
     const { command, next } = stored
-    const claim = next && self.isGone(next) ? { ...stored, next: undefined } : stored
+    // A move whose target has died must not keep the copy from the next one.
+    const unmoved = { next: undefined, movedMs: undefined, usheredMs: undefined }
+    const claim = next && self.isGone(next) ? { ...stored, ...unmoved } : stored
     const wish = wishes.find((each) => each.command === command)
     if (self.isGone(claim.node)) return handOver(claim, self)
     if (claim.next === self.node) return asTarget(claim, wish, self)

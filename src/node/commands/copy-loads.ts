@@ -58,7 +58,7 @@ export interface CopyLoadsDeps {
   readonly speed: () => number
   readonly machineOf: (node: string) => string
   readonly drainingNodes: () => readonly string[]
-  /** False during a deploy, and while the store is in trouble. */
+  /** False during a deploy or an outage of the store. A late renewal of the lease is none: a node that is short has those. */
   readonly isCalm: () => boolean
   readonly clock: Clock
 }

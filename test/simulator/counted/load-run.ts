@@ -6,6 +6,7 @@
  * - L2: no copy moves twice for CPU, and none moves in the calm hour.
  * - L3: a single copy does not move for CPU, a copy stays within its `pin`, and no machine has more than half of a command.
  * - L4: a node that lacks memory is relieved in 30 s, and a copy that leaks moves once, and drives no other away.
+ *   That also holds while leases are renewed late, and after the target of a move has died.
  * - L5: nothing moves during a push or an outage of the store, or between the drains of a restart.
  */
 import { VirtualClock } from '../../../src/base/virtual-clock.ts'
@@ -24,7 +25,18 @@ import { SimStore } from './store.ts'
 const MINUTE_MS = 60_000
 const SAMPLE_MS = 2_000
 const MEMORY_BYTES = 4e9
-const SCENES = ['join', 'neighbour', 'join', 'leak', 'join', 'memory', 'join', 'held'] as const
+const SCENES = [
+  'join',
+  'neighbour',
+  'join',
+  'leak',
+  'join',
+  'memory',
+  'join',
+  'held',
+  'stalls',
+  'lost',
+] as const
 
 interface Command {
   readonly name: string
@@ -174,7 +186,9 @@ export class LoadRun implements CountedWorld {
     await sleep(this.clock, 5 * MINUTE_MS)
     const machine = this.#machines.get('n2')!
     if (this.#scene === 'leak') return this.#leak()
-    if (this.#scene === 'memory') return this.#lackMemory(machine)
+    if (this.#scene === 'lost') return this.#loseTarget()
+    if (this.#scene === 'stalls') this.store.stallMs = 2_500
+    if (this.#scene === 'memory' || this.#scene === 'stalls') return this.#lackMemory(machine)
     if (this.#scene === 'join') this.#start('n4')
     else machine.threads = Math.ceil(8 * machine.cores)
     if (this.#scene === 'held') await this.#hold()
@@ -244,6 +258,23 @@ export class LoadRun implements CountedWorld {
     await sleep(this.clock, 30_000)
     if (movable && machine.use.memoryBytes > 0.9 * MEMORY_BYTES)
       this.#violate('L4 n2 still lacks memory')
+  }
+
+  async #loseTarget(): Promise<void> {
+    const [{ node }, grown] = this.#of('p1')[0]!
+    const machine = this.#machines.get(node)!
+    grown.memoryBytes += 6e8
+    machine.otherBytes += 0.93 * MEMORY_BYTES - machine.use.memoryBytes - 6e8
+    for (let i = 0; i < 300 && this.#of('p1').length === 1; i++) await sleep(this.clock, 100)
+    const [next] = this.#of('p1')[1] ?? []
+    const target = this.#nodes.find(({ id }) => id === next?.node)
+    if (!target) return this.#violate('L4 p1 does not move')
+    target.kill(0, this)
+    target.isStarted = false
+    await sleep(this.clock, MINUTE_MS)
+    const hasRoom = this.candidatesOf().some(({ load }) => load.memoryBytes < 0.6 * MEMORY_BYTES)
+    if (hasRoom && machine.use.memoryBytes > 0.9 * MEMORY_BYTES)
+      this.#violate(`L4 ${node} still lacks memory`)
   }
 
   async #still(when: string, during: () => Promise<void>): Promise<void> {

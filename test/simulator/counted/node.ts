@@ -167,7 +167,7 @@ export class SimNode {
         speed: () => 1,
         machineOf: String,
         drainingNodes: () => world.drainingNodes(),
-        isCalm: () => lease.isSteady && !this.copies.isDeploying,
+        isCalm: () => lease.incarnation !== 0 && !this.copies.isDeploying,
         clock,
       },
       id,

@@ -11,6 +11,8 @@ export class SimStore {
   isDown = false
   /** The part of the calls that are seconds late, or lose their answer. */
   trouble = 0
+  /** The store stands still for so long in every five seconds. */
+  stallMs = 0
   readonly #clock: Clock
   readonly #random: Random
   readonly #notes = new Map<string, string>()
@@ -74,7 +76,8 @@ export class SimStore {
       const fail = (): void => process.run(() => reject(new Error('the store does not answer')))
       // A write may still arrive after its caller has given up.
       if (happens()) clock.after(0, fail)
-      clock.after(delayMs(), () => {
+      const stalledMs = Math.max(0, this.stallMs - (clock.nowMs() % 5_000))
+      clock.after(stalledMs + delayMs(), () => {
         if (isAway()) return fail()
         const result = work()
         clock.after(delayMs(), () => (isAway() ? fail() : process.run(() => resolve(result))))
