@@ -13,7 +13,8 @@ import { until } from '../../helpers/until.ts'
 const MIB = 2 ** 20
 const HOG = fileURLToPath(new URL('../cluster/fixtures/hog.ts', import.meta.url))
 const SPIN = 'for (;;);'
-const HOLD = `globalThis.kept = Buffer.alloc(${150 * MIB}, 1); setInterval(() => {}, 1000)`
+const HELD_BYTES = 150 * MIB
+const HOLD = `globalThis.kept = Buffer.alloc(${HELD_BYTES}, 1); setInterval(() => {}, 1000)`
 
 const skip = !mayMakeCgroups() && 'no cgroup may be made here'
 
@@ -28,15 +29,17 @@ await t.test('copies leave a node that is short', { skip, timeout: 300_000 }, as
   const cluster = await TestCluster.start({
     nodes: 2,
     heuristics: 'rebalancing',
-    // Nothing moves before a node has held its lease for so long.
+    // Single copies end with the lease, and their node gets little CPU.
     config: { host: { leaseMs: 10_000 } },
     on: (i) => groups[i]!.on,
   })
   t.teardown(() => cluster.stop())
   const explain = (name: string) =>
     aries(['explain', '--command', name, '--admin', cluster.adminAddress])
+  const copiesOn = async (node: string) =>
+    (await cluster.get('/api/status')).find(({ id }) => id === node)!.copies ?? []
   const readyOn = async (node: string): Promise<string> => {
-    const { copies = [] } = (await cluster.get('/api/status')).find(({ id }) => id === node)!
+    const copies = await copiesOn(node)
     const names = copies.flatMap(({ command, state }) => (state === 'ready' ? command : []))
     return names.sort().join()
   }
@@ -56,11 +59,17 @@ await t.test('copies leave a node that is short', { skip, timeout: 300_000 }, as
   await cluster.post('/api/nodes/n2/undrain')
 
   await t.test('a single copy moves before the memory runs out', async (t) => {
+    const isFilled = async () =>
+      (await copiesOn('n1')).some(({ memoryBytes = 0 }) => memoryBytes > HELD_BYTES)
+    await until('the cache is filled', isFilled, 60_000)
     const limit = small.memoryBytes + 200 * MIB
     small.limitMemory(limit)
     const [command, ...args] = [...small.on, process.execPath, HOG, small.memoryFile]
     const hog = spawn(command!, [...args, String(limit), '0.92'], { stdio: 'ignore' })
     t.teardown(() => hog.kill('SIGKILL') && once(hog, 'exit'))
+    await until('n1 lacks memory', () => small.memoryBytes > 0.915 * limit, 60_000)
+    // It would take the room of the cache, and drive the next copy away.
+    hog.kill('SIGSTOP')
     await runs('n2', 'cache')
     t.equal(small.killed, 0)
     t.match((await explain('cache')).stdout, /on n2 .*\n.*came here because n1 lacked memory/)
@@ -72,6 +81,6 @@ await t.test('copies leave a node that is short', { skip, timeout: 300_000 }, as
     await runs('n1', 'clock')
     t.match((await explain('mailer')).stdout, /n1 lacked CPU\n +its cost was .* on n1, .* on n2/)
     t.match((await explain('clock')).stdout, /on n1 .*it wants \d.*it must run only once/s)
-    t.match(await explain('mail'), { code: 1, stderr: /no node runs a command "mail"/ })
+    t.match(await explain('mail'), { code: 2, stderr: /no node runs a command "mail"/ })
   })
 })
