@@ -107,6 +107,8 @@ export class CopyLoads {
   /** By the id of the copy. */
   #meters = new Map<string, Meter>()
   #otherCpu = new Mean()
+  /** How many times their use the copies want. */
+  readonly #stretch = new Mean()
   readonly #lackedMs = { cpu: 0, memory: 0 }
   /** The memory of copies that are ending. */
   #freedBytes = 0
@@ -166,9 +168,14 @@ export class CopyLoads {
     // The event loop of workers means nothing to a copy.
     const loadOf = (peer: Peer) => ({ ...withCopies(peer, table, clock.wallMs()), loop: 0 })
     const memory = { memoryBytes: memoryBytes - this.#freedBytes, memoryBytesMax }
+    const ownLoad = loadOf(self)
+    const ownOtherCpu = table.otherCpu![self.id]!
+    // Programs that fill the node show only with the CPU that they get, but they wait as the copies do.
+    if (ownOtherCpu > CROWDED.used * ownLoad.cpuCapacity)
+      ownLoad.cpu += ownOtherCpu * ((this.#stretch.value ?? 1) - 1)
     return {
       lacks,
-      self: { id: self.id, loadAgeMs: 0, load: { ...loadOf(self), ...memory } },
+      self: { id: self.id, loadAgeMs: 0, load: { ...ownLoad, ...memory } },
       peers: peers.flatMap((peer) => {
         const { id, isAvoided } = peer
         const otherCpu = table.otherCpu?.[id]
@@ -269,6 +276,7 @@ export class CopyLoads {
     if (meters.keys().some((id) => !this.#meters.has(id))) this.#lackedMs.memory = 0
     if (!isSettled) return
     this.#otherCpu.add(speed() * (whole.cpu - used), ms)
+    this.#stretch.add(used > 0 ? Math.min(STARVED_STRETCH, wanted / used) : 1, ms)
     const isFull = whole.cpu > CROWDED.used * whole.cores
     if (!isFull) this.#sparedMs = clock.nowMs()
     const isOld = this.#isAtRest && clock.nowMs() - this.#sparedMs > REST_MS
