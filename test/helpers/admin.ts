@@ -35,7 +35,7 @@ export interface NodeStatusInfo extends Fields {
   ready: boolean
   notes: string[]
   processes: ProcessInfo[]
-  copies?: { pid: number; command: string; state: string }[]
+  copies?: { pid: number; command: string; state: string; memoryBytes?: number }[]
   certificateUntilMs?: number
 }
 
