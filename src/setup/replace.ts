@@ -182,7 +182,10 @@ function changePlan(
         ({ host }) => hasRelease && serveStep(members.filter((each) => each.host === host)),
       ),
       ...on(ifShipped, steps.offerPasswordStep),
-      ...on([...servers, ...monitor], ({ host }) => steps.setPasswordsStep(host, store)),
+      // Only the primary can change them, and a failover may come between the two servers.
+      ...on([...servers, ...servers.slice(0, 1), ...monitor], ({ host }) =>
+        steps.setPasswordsStep(host, store),
+      ),
       ...on(ifShipped, steps.keepPasswordsStep),
       ...(hasRelease
         ? on(machines.slice(0, 1), steps.rotateKeyStep)
