@@ -26,7 +26,7 @@ export const filesTerms = {
   index: name.default('index.html').describe('File that is served for a folder.'),
   fallback: name
     .optional()
-    .describe('File for pages that do not exist, as in a single-page app. Default: 404.'),
+    .describe('File for pages that do not exist, as in a single-page app. Default: such requests get 404.'),
   extensions: z
     .array(
       z.string().regex(/^[^./\\\0][^/\\\0]*$/, 'must be an ending without its dot, such as `html`'),
@@ -40,7 +40,7 @@ export const filesTerms = {
   browse: z
     .boolean()
     .optional()
-    .describe('Lists a folder without `index`, as a page or JSON. Default: 404.'),
+    .describe('Lists a folder without `index`, as a page or JSON. Default: such requests get 404.'),
   fileHeaders: z
     .record(
       z
