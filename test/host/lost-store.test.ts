@@ -25,7 +25,15 @@ for (const spoil of ['answers', 'everything'] as const) {
     await host.open(a)
     t.equal((await host.request(a, POST)).status, 200)
     host.spoil = spoil
-    t.match(await host.request(a, POST), { status: 502, code: 'ARIES_E_OUTCOME_UNKNOWN' })
+    const { records } = host
+    const held = Promise.withResolvers<void>()
+    host.hold = held.promise
+    const inDoubt = host.request(a, POST)
+    await until('the commit has begun', () => host.records > records)
+    // Otherwise the host could look the commit up before the next request.
+    host.spoil = 'everything'
+    held.resolve()
+    t.match(await inDoubt, { status: 502, code: 'ARIES_E_OUTCOME_UNKNOWN' })
     t.equal((await host.request(a)).status, 421, 'no read sees what may not be in the store')
     t.equal((await host.request(a, POST)).code, 'ARIES_E_STORE')
 

@@ -2,7 +2,6 @@ import { execFileSync, spawn, spawnSync } from 'node:child_process'
 import { hash } from 'node:crypto'
 import { once } from 'node:events'
 import * as fs from 'node:fs'
-import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Readable } from 'node:stream'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -18,7 +17,8 @@ import { EMPTY_LEDGER } from '../../src/releases/shared/ledger.ts'
 import { changesOf, type Entry, nameOf } from '../../src/releases/shared/manifest.ts'
 import { patched, patchOf } from '../../src/releases/shared/manifest-patch.ts'
 
-const root = fs.mkdtempSync(join(tmpdir(), 'aries-large-'))
+// The suite's temporary folder may be in memory, where no file is remembered.
+const root = fs.mkdtempSync('/var/tmp/aries-large-')
 t.teardown(() => {
   execFileSync('chmod', ['-R', 'u+w', root])
   fs.rmSync(root, { recursive: true })

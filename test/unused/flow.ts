@@ -92,14 +92,16 @@ export class Flow {
     const values: ts.Node[] = []
     this.#values.set(start, this.#earlier.get(start) ?? [])
     const seen = new Set<ts.Node>()
-    const visit = (node: ts.Node | undefined): void => {
-      if (node === undefined || seen.has(node)) return
+    // The ways through all contract tests are too long for the call stack.
+    const pending: (ts.Node | undefined)[] = [start]
+    while (pending.length > 0) {
+      const node = pending.pop()
+      if (node === undefined || seen.has(node)) continue
       seen.add(node)
       const { origins, isValue } = this.#steps.get(node) ?? this.#stepOf(node)
       if (isValue) values.push(node)
-      for (const origin of origins) visit(origin)
+      for (const origin of origins.toReversed()) pending.push(origin)
     }
-    visit(start)
     this.#values.set(start, values)
     return values
   }
