@@ -61,7 +61,10 @@ logged timeout 120 ${AUTOCTL} disable monitor --force`,
   args: [role === 'standby' ? 't' : 'f'],
 })
 
-/** The monitor takes the first server for the primary. */
+/**
+ * The monitor takes the first server for the primary. The process that talks to it may still wait for an answer of the
+ * dead monitor, for hours. Its supervisor starts it again, and PostgreSQL goes on.
+ */
 export const joinMonitorStep = (role: 'standby' | 'primary', monitor: string): Step => ({
   name: 'join-monitor',
   title: `attach the server to the new monitor, if it is the ${role}`,
@@ -69,7 +72,8 @@ export const joinMonitorStep = (role: 'standby' | 'primary', monitor: string): S
 [ "$is_standby" = "$1" ] && ! ${AUTOCTL} config get pg_autoctl.monitor | grep -q ^postgres: || exit 0
 ${AS_POSTGRES} sed -i -E "s|^(hostssl postgres \\"pgautofailover_monitor\\") [^ ]+|\\1 $2/32|" ${DATA}/pg_hba.conf
 ${PSQL} -c 'SELECT pg_reload_conf()' >/dev/null
-logged timeout 120 ${AUTOCTL} enable monitor "postgres://autoctl_node@$2:${postgres.STORE_PORT}/pg_auto_failover?sslmode=require"`,
+logged timeout 120 ${AUTOCTL} enable monitor "postgres://autoctl_node@$2:${postgres.STORE_PORT}/pg_auto_failover?sslmode=require"
+${AS_POSTGRES} sh -c 'kill -KILL $(sed -n "s/ node-active$//p" "$1")' sh /run/aries-postgres/pg_autoctl${DATA}/pg_autoctl.pid`,
   args: [role === 'standby' ? 't' : 'f', monitor],
 })
 

@@ -90,6 +90,10 @@ export default async (t: Test, lab: Lab): Promise<void> => {
     await setUp(t, lab, e.login)
     await isRefused(`--remove ${d.login}`, /pin it to another node/)
     await laptop.run(`sed -i '/^    pin: n1/d' config/aries.yaml; aries push --trial 0`)
+    // It stands for one that waits for the answer of a dead monitor.
+    await d.run(
+      `kill -STOP $(sed -n 's/ node-active$//p' $(find /run/aries-postgres -name pg_autoctl.pid))`,
+    )
     await failsNoRequest(t, "removing the monitor's machine", VIRTUAL_IP, () =>
       setUp(t, lab, `--remove ${c.login}`),
     )
