@@ -26,7 +26,9 @@ export const filesTerms = {
   index: name.default('index.html').describe('File that is served for a folder.'),
   fallback: name
     .optional()
-    .describe('File for pages that do not exist, as in a single-page app. Default: such requests get 404.'),
+    .describe(
+      'File for pages that do not exist, as in a single-page app. Default: such requests get 404.',
+    ),
   extensions: z
     .array(
       z.string().regex(/^[^./\\\0][^/\\\0]*$/, 'must be an ending without its dot, such as `html`'),

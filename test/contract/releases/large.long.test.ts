@@ -12,6 +12,8 @@ const BYTES = 64 * 1024 ** 2
 const OTHER_KEY = 'the key of tomorrow, which a file has'
 const LAST_YEAR_S = Math.floor(Date.now() / 1_000) - 365 * 86_400
 
+// The suite's temporary folder may be in memory, where no file is remembered.
+process.env['TMPDIR'] = '/var/tmp'
 const fleet = new Fleet(t)
 const [web, admin, gossip] = (await freePorts(3)) as [number, number, number]
 const cluster = `cluster: shop\nepoch: 1\nfronts: [{ id: f1, host: 127.0.0.1, gossip: ${gossip}, admin: ${admin} }]\n`
