@@ -182,7 +182,7 @@ export function clusterWarnings({ machines }: Layout, map: ClusterMap): string[]
     .filter(({ facts }) => facts.hasRelease && !facts.shared.mayHoldAddresses)
     .map(
       ({ destination }) =>
-        `${destination}: its front needs further rights for the virtual IP, so it restarts: new clients wait for some seconds, and responses that need more than 5 s are cut`,
+        `${destination}: its front needs further rights for the virtual IP, so it restarts: new clients wait for some seconds, and responses that need more than 2 s are cut`,
     )
 }
 

@@ -6,6 +6,7 @@ import { addressPortOf } from '../config/virtual-addresses.ts'
 import type { Store } from './cluster-facts.ts'
 import { membersOf } from './cluster-project.ts'
 import { KEY_FILE, MARK } from './facts.ts'
+import { PORTS } from './links.ts'
 import { PUT, type Step } from './steps.ts'
 import { AWAIT, STORE_PORT } from './store-steps.ts'
 
@@ -112,10 +113,14 @@ done`,
   ]),
 })
 
-/** The kernel refuses a connection with a reset whose number is 0. A client that does not get it tries again. */
+/**
+ * The kernel refuses a connection with a reset whose number is 0. A client that does not get it tries again. No handshake
+ * may succeed either, because a listener that closes resets the connections in its queue.
+ */
 const KEEP_WAITING = `add table inet aries_restart { flags owner; }
 add chain inet aries_restart out { type filter hook output priority filter; }
-add rule inet aries_restart out oif != lo tcp flags & rst == rst tcp sequence 0 drop`
+add rule inet aries_restart out oif != lo tcp flags & rst == rst tcp sequence 0 drop
+add rule inet aries_restart out oif != lo tcp sport != ${PORTS.first}-${PORTS.last} tcp flags & (syn | ack) == syn | ack meta skuid aries drop`
 
 /** A process cannot gain capabilities, so a front that runs has to stop. New clients wait meanwhile, so a second signal ends its long responses. */
 export const capabilitiesStep = (): Step => ({
@@ -127,13 +132,14 @@ AmbientCapabilities=CAP_NET_ADMIN CAP_NET_RAW
 CapabilityBoundingSet=CAP_NET_ADMIN CAP_NET_RAW
 RestrictAddressFamilies=AF_PACKET'
 systemctl daemon-reload
+is_holding() { nft list chain inet aries_restart out | grep skuid; }
 restart() {
-  systemctl try-restart 'aries-front@*' & job=$!; sleep 5
+  systemctl try-restart 'aries-front@*' & job=$!; sleep 2
   for unit in $(systemctl list-units --plain --no-legend --state deactivating 'aries-front@*' | cut -d ' ' -f 1); do systemctl kill --kill-who main "$unit" || true; done
   wait $job; put ${MARK}/capabilities ''
 }
 [ -n "$(systemctl list-units --no-legend --state active 'aries-front@*')" ] || { put ${MARK}/capabilities ''; exit; }
-{ echo "$1"; await nftables nft list chain inet aries_restart out; restart >&2; } | HOME=/dev/null nft --interactive >/dev/null
+{ echo "$1"; await nftables is_holding; sleep 0.3; restart >&2; } | HOME=/dev/null nft --interactive >/dev/null
 [ -e ${MARK}/capabilities ]`,
   args: [KEEP_WAITING],
 })
