@@ -72,7 +72,7 @@ export const joinMonitorStep = (role: 'standby' | 'primary', monitor: string): S
 [ "$is_standby" = "$1" ] && ! ${AUTOCTL} config get pg_autoctl.monitor | grep -q ^postgres: || exit 0
 ${AS_POSTGRES} sed -i -E "s|^(hostssl postgres \\"pgautofailover_monitor\\") [^ ]+|\\1 $2/32|" ${DATA}/pg_hba.conf
 ${PSQL} -c 'SELECT pg_reload_conf()' >/dev/null
-logged timeout 120 ${AUTOCTL} enable monitor "postgres://autoctl_node@$2:${postgres.STORE_PORT}/pg_auto_failover?sslmode=require"
+logged timeout 120 ${AUTOCTL} enable monitor "postgres://autoctl_node@$2:${postgres.STORE_PORT}/pg_auto_failover?sslmode=require&keepalives_idle=5&keepalives_interval=1&tcp_user_timeout=10000"
 ${AS_POSTGRES} sh -c 'kill -KILL $(sed -n "s/ node-active$//p" "$1")' sh /run/aries-postgres/pg_autoctl${DATA}/pg_autoctl.pid`,
   args: [role === 'standby' ? 't' : 'f', monitor],
 })

@@ -29,7 +29,8 @@ unfinished=$HOME/aries.unfinished
 monitor_sql=$(grep -v '^$' "$(dirname "$(readlink -f "$0")")/monitor.sql")
 cd "$HOME"
 umask 077
-monitor_url="postgres://autoctl_node@$monitor:$PGPORT/pg_auto_failover?sslmode=require"
+# If the monitor loses its power during a query, pg_autoctl would wait for the answer for hours, and do nothing else.
+monitor_url="postgres://autoctl_node@$monitor:$PGPORT/pg_auto_failover?sslmode=require&keepalives_idle=5&keepalives_interval=1&tcp_user_timeout=10000"
 
 # The log and pg_stat_statements would keep the statements, with their passwords.
 sql_while_stopped() {
