@@ -224,7 +224,7 @@ function writesInquiry(staying: readonly Machine[], store: Store, host: string):
       judge: ([answer]) => ({
         refusal:
           answer !== 't' &&
-          `the store's server at ${stays} does not run, or may lack acknowledged writes that only ${host} has; ${way}, or accept the loss: docs/reference/postgresql.md#disk-space-for-the-log`,
+          `the store's server at ${stays} does not run, or may lack acknowledged writes that only ${host} has; ${way}, or accept the loss: docs/reference/postgresql.md#a-server-that-will-not-return`,
       }),
     },
   ]
