@@ -65,7 +65,8 @@ export class Command {
     const access = { admin: `${admin}:1`, keys: KEYS }
     const options = { isForced, listsKept: false }
     if (release === undefined) return rollback({ name: undefined, ...options }, access, tools)
-    const packed = { release, manifest: { entries: [] }, text: '' } as never
+    const cache = { keptManifestOf: () => undefined, remember() {} }
+    const packed = { release, manifest: { entries: [] }, text: '', ...cache } as never
     const { before, hasCheck } = catalog.get(release)
     const run = async () => {
       await sleep(CHECK_MS)
