@@ -64,6 +64,8 @@ export class Disk {
     this.saved = record
   }
 
+  async prepareSpare(): Promise<undefined> {}
+
   async deleteUnused(own: MemberRecord): Promise<void> {
     const kept = [this.saved, own].flatMap(({ ledger, local, inUse }) => [
       ...releasesToKeep(ledger),
