@@ -28,7 +28,7 @@ backends:
   t.match(stdout, 'shop has 1 to 8 copies on each node')
 })
 
-await t.test('what has no meaning is refused with its cure', async (t) => {
+await t.test('a setting without a meaning is refused with its cure', async (t) => {
   const { code, stderr } = await check(
     t,
     `listeners: [{ http: 127.0.0.1:1 }, { tcp: 127.0.0.1:2, backend: mail }]

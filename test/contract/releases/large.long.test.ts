@@ -70,7 +70,7 @@ await t.test('only changed files are read, also those with their old size and ti
   t.ok(readBytes < BYTES, `${readBytes} bytes were read`)
 })
 
-await t.test('what stays out is decided as if all files were read', async (t) => {
+await t.test('a push leaves out the same files with its cache', async (t) => {
   const filesOf = async (key?: string): Promise<string[]> => (await push(['--dry-run'], key)).files
   const files = await filesOf()
   t.ok(files.includes('node_modules/helper/package.json'), 'an unchanged file needs the package')
