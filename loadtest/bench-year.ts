@@ -1,11 +1,12 @@
 /** `npm run bench -- year`: what the events of a year cost the clients of each kind of program. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Option } from 'commander'
+import { InvalidArgumentError, Option } from 'commander'
 import { seededRandom } from '../src/base/world.ts'
 import { type Outcome, type RunOptions, runBenchmark } from './benchmark.ts'
-import { listOption, wholeNumber } from './options.ts'
+import { countOption, listOption, wholeNumber } from './options.ts'
 import { formatCells, machine, progress } from './report.ts'
 import type { Clients, Harms } from './year/clients.ts'
+import { busyPercentDuring } from './year/cores.ts'
 import { deal, missingOf, resume, type Turn } from './year/deck.ts'
 import { EVENTS } from './year/events.ts'
 import { currentCommit, readFigures, setupOf, writeFigures } from './year/figures.ts'
@@ -28,6 +29,7 @@ import {
   PROGRAM_NAMES,
   type ProgramName,
   plannedFailuresOf,
+  playsTableOf,
   REPAIR_SECONDS,
   tableOf,
   titleOf,
@@ -46,19 +48,22 @@ interface Options extends RunOptions {
   readonly programs?: readonly ProgramName[]
   readonly cases?: string
   readonly seed?: number
+  readonly busy: number
+  readonly rate?: number
+  readonly trial?: string
   readonly minutes?: number
   readonly logs?: string
 }
 
-/** Waits until the cluster is as it was, without a person's help, and the clients are unharmed. */
-async function awaitRecovery({ cluster, clients }: Stage): Promise<void> {
+/** Waits until the cluster is as it was, without a person's help, and the clients are unharmed. Resolves with how busy the cores are then. */
+async function awaitRecovery({ cluster, clients }: Stage): Promise<number> {
   await cluster.awaitWhole()
   const returned = await cluster.awaitReturn()
-  await cluster.awaitFailback()
   cluster.note('WHOLE')
   // An answer that the end of the old connections has silenced needs this time to be late.
   const finished = cluster.awaitOldConnections().then(() => sleep(2 * LATE_MS))
-  const [lasting] = await Promise.all([awaitHealing(clients), finished])
+  const healing = awaitHealing(clients)
+  const [lasting, busyPercent] = await Promise.all([healing, busyPercentDuring(healing), finished])
   // Further events would be blamed for that harm.
   if (lasting || (clients.areWaiting && (await awaitHealing(clients)))) {
     throw new Error('the harm outlasts the event')
@@ -67,6 +72,7 @@ async function awaitRecovery({ cluster, clients }: Stage): Promise<void> {
   returned.push(...(await cluster.awaitReturn()))
   // These members are back in service. Months pass until their next sickness, which must not count as a relapse.
   await Promise.all(returned.map((id) => cluster.succeed('undrain', id)))
+  return busyPercent
 }
 
 /** What a fault costs between the end of the watch and a person's repair: `harms`, so many times. */
@@ -89,31 +95,43 @@ async function endure(event: EventName, clients: Clients): Promise<Unwatched | u
   return lasting && { harms: lasting, times, isLasting: true }
 }
 
-/** The harm includes that of the probations, the repair and the failback. */
+const secondsSince = (ms: number): number => Math.round((performance.now() - ms) / 1_000)
+
+/** The harm includes that of the probations and the repair. */
 async function play({ seed, ...turn }: Turn, stage: Stage): Promise<Play> {
-  const { cluster, clients, calmBusyPercent } = stage
+  const { cluster, clients } = stage
   const random = seededRandom(seed)
   const beganMs = performance.now()
-  const harms = clients.count()
+  let harms = clients.count()
   await sleep(random.next() * PAUSE_MS_MAX)
   cluster.note(`BEGINS ${titleOf(turn)}`)
-  const repair = await EVENTS[turn.event].cases[turn.drawn]!(cluster, random)
+  let actedMs = performance.now()
+  const beginAnew = async (): Promise<void> => {
+    if (await awaitHealing(clients)) throw new Error('the harm before the event does not end')
+    await clients.awaitFullLoad()
+    cluster.note(`BEGINS ANEW ${titleOf(turn)}`)
+    harms = clients.count()
+    actedMs = performance.now()
+  }
+  const repair = await EVENTS[turn.event].cases[turn.drawn]!(cluster, random, beginAnew)
+  const actSeconds = secondsSince(actedMs)
   let unwatched: Unwatched | undefined
   if (typeof repair === 'function') {
     unwatched = await endure(turn.event, clients)
-    await cluster.aries('status')
+    await cluster.aries(['status'])
     cluster.note('REPAIR')
     await repair()
   }
-  await awaitRecovery(stage)
+  const calmBusyPercent = await awaitRecovery(stage)
   const { harms: repeated, times = 0, isLasting = false } = unwatched ?? {}
   const harmed = Array.from(harms(), ([name, harm]) => {
     const more = times * (repeated?.get(name)?.outageSeconds ?? 0)
     return [name, { ...harm, outageSeconds: harm.outageSeconds + more }] as const
   }).filter(([, { outageSeconds, closed }]) => outageSeconds > 0 || closed > 0)
-  const tookSeconds = Math.round((performance.now() - beganMs) / 1_000)
+  const timing = { tookSeconds: secondsSince(beganMs), actSeconds }
+  const load = { perSecond: clients.perSecond, calmBusyPercent }
   const harm = Object.fromEntries(harmed)
-  return { ...turn, isHealed: !isLasting, tookSeconds, calmBusyPercent, harm }
+  return { ...turn, isHealed: !isLasting, ...timing, ...load, harm }
 }
 
 /** Gives each play to `keep` as soon as it has ended. */
@@ -127,7 +145,9 @@ async function playAll(turns: Turn[], stage: Stage, minutes: number, keep: (play
     if (!played) break
     const cells = Object.entries(played.harm).map(([name, harm]) => `${name} ${cellOf(harm)}`)
     const healing = played.isHealed ? '' : '; it does not heal'
-    progress(`  ${played.tookSeconds} s: ${cells.join(', ') || 'no harm'}${healing}`)
+    const { actSeconds, tookSeconds, calmBusyPercent } = played
+    const course = `acts for ${actSeconds} s of ${tookSeconds}, then ${calmBusyPercent} % busy`
+    progress(`  ${course}: ${cells.join(', ') || 'no harm'}${healing}`)
     keep(played)
   }
 }
@@ -138,14 +158,22 @@ function refuse(message: string): never {
   process.exit(1)
 }
 
-function prepare({ json, seed, rounds, cases, events, programs = PROGRAM_NAMES }: Options) {
+function prepare(options: Options) {
+  const { json, seed, rounds, cases, events, programs = PROGRAM_NAMES, rate, trial } = options
+  const busy = rate === undefined ? options.busy : undefined
   try {
-    const { plan, ...earlier } = readFigures(json, { seed, rounds, cases, programs })
+    const wanted = { seed, rounds, cases, programs, busy, rate, trial }
+    const { plan, ...earlier } = readFigures(json, wanted)
     const turns = deal(plan)
     return { plan, turns, commit: currentCommit(), ...resume(turns, earlier, events) }
   } catch (error) {
     return refuse((error as Error).message)
   }
+}
+
+function rateOf(text: string): number {
+  if (Number(text) > 0) return Number(text)
+  throw new InvalidArgumentError('must be a number above 0')
 }
 
 let hasPlannedFailures = false
@@ -173,15 +201,19 @@ async function run(options: Options): Promise<Outcome> {
     const { plays, setup } = figures(false)
     if (json) writeFigures(json, plays, { rounds, setup })
   }
-  const { faults, isAudited, logsNote } = await onStage(programs, options.logs, (stage) => {
-    progress(`the seed is ${plan.seed}`)
-    return playAll(due, stage, minutes, keep)
-  })
+  const { faults, isAudited, logsNote } = await onStage(
+    { ...plan, logs: options.logs },
+    (stage) => {
+      progress(`the seed is ${plan.seed}`)
+      return playAll(due, stage, minutes, keep)
+    },
+  )
   const { plays, setup } = figures(isAudited)
   const misses = programs.filter((name) => yearSecondsOf(plays, name) > FIVE_NINES_SECONDS)
   const failures = plays.flatMap(plannedFailuresOf)
   hasPlannedFailures = failures.length > 0
   const paragraphs = [
+    fresh.length > 0 ? formatCells(playsTableOf(fresh, programs)) : '',
     formatCells(tableOf(plays, programs)),
     'A cell has the mean outage seconds of an event; after a semicolon, the connections that closed.',
     misses.length > 0 ? `More than ${FIVE_NINES_SECONDS} s in a year: ${misses.join(', ')}` : '',
@@ -209,6 +241,15 @@ await runBenchmark<Options>({
       '--seed <n>',
       'draws the cases, the order and the moments (default: a fresh one)',
     ).argParser(wholeNumber),
+    countOption(
+      '--busy <percent>',
+      'requests keep the cores at least so busy without an event',
+      60,
+    ),
+    new Option('--rate <times>', 'in place of --busy, a rate that an earlier run has found')
+      .argParser(rateOf)
+      .conflicts('busy'),
+    new Option('--trial <duration>', 'in place of the default trial, for a quick run'),
     new Option('--minutes <n>', 'begin no play after this time').argParser(wholeNumber),
     logsOption(),
   ],

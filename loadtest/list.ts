@@ -21,7 +21,7 @@ export const BENCHMARKS: readonly (Program & { readonly minutes: number })[] = [
     17,
     'what clients notice when their front is drained or dies, beside HAProxy with keepalived',
   ),
-  bench('year', 110, 'the outage of eleven kinds of programs by the events of a year (root)'),
+  bench('year', 120, 'the outage of thirteen kinds of programs by the events of a year (root)'),
   bench('availability', 9, 'outages by cables and commands, beside HAProxy with keepalived'),
   bench('tasks', 4, 'tasks and uploads, beside two Node processes behind nginx'),
   bench('commands', 3, 'Express as a command, as upstreams, and behind nginx (root)'),

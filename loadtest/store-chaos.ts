@@ -7,6 +7,7 @@ import { availableParallelism } from 'node:os'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Command } from 'commander'
 import { type Random, randomInt, sample, seededRandom } from '../src/base/world.ts'
+import { STORE_PORT } from '../src/setup/store-steps.ts'
 import type { Repair } from '../test/helpers/bad-links.ts'
 import { leash } from '../test/helpers/leash.ts'
 import { countOption } from './options.ts'
@@ -122,17 +123,20 @@ const options = new Command('npm run bench -- store-chaos')
   .parse()
   .opts<Options>()
 
-const { faults, logsNote } = await onStage(['workers', 'orders'], options.logs, async (stage) => {
-  const writes = await new DirectWrites(stage.cluster.store.hosts).start()
-  const endMs = performance.now() + options.minutes * 60_000
-  try {
-    await (options.steady ? staySteady(stage, endMs) : playPairs(stage, endMs, options.seed))
-  } finally {
-    await writes.stop()
-  }
-  const lost = await writes.lost()
-  console.log(`${lost.length} of ${writes.count} acknowledged direct writes are lost`)
-  if (lost.length > 0) stage.faults.push(`these direct writes are lost: ${lost.join(', ')}`)
-})
+const { faults, logsNote } = await onStage(
+  { programs: ['workers', 'orders'], logs: options.logs },
+  async (stage) => {
+    const writes = await new DirectWrites(stage.cluster.store.hosts, STORE_PORT).start()
+    const endMs = performance.now() + options.minutes * 60_000
+    try {
+      await (options.steady ? staySteady(stage, endMs) : playPairs(stage, endMs, options.seed))
+    } finally {
+      await writes.stop()
+    }
+    const lost = await writes.lost()
+    console.log(`${lost.length} of ${writes.count} acknowledged direct writes are lost`)
+    if (lost.length > 0) stage.faults.push(`these direct writes are lost: ${lost.join(', ')}`)
+  },
+)
 console.log([...faults.map((fault) => `FAULT: ${fault}`), logsNote].join('\n') || 'no fault')
 process.exitCode = faults.length > 0 ? 1 : 0

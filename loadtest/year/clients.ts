@@ -1,23 +1,26 @@
 /** The steady load on all programs, and what it has suffered. */
-import type { EventEmitter } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { OpenLoop } from '../../test/helpers/load.ts'
+import { clock, consumer } from './background.ts'
 import { rooms, socketIo, tcp } from './connections.ts'
 import { Meter } from './meter.ts'
 import { accounts, orders, type Program, reminders, site, stateless, streams } from './requests.ts'
+import type { Upstream } from './upstream.ts'
 import type { Harm, ProgramName } from './year.ts'
 
-const START_GAP_MS = 3_000
+const START_GAP_MS = 1_500
 
-type Start = (meter: Meter, upstream: EventEmitter) => Program
+type Start = (meter: Meter, upstream: Upstream) => Program
 
-/** The pieces of work in a second, and the clients. */
+/** The pieces of work in a second at the rate 1, and the clients. */
 const PROGRAMS: Record<ProgramName, readonly [number, Start]> = {
   upstream: [4, (meter) => stateless('/upstream', meter)],
   site: [4, site],
   express: [4, (meter) => stateless('/api', meter)],
   command: [4, (meter) => stateless('/command', meter)],
+  consumer: [4, consumer],
   'socket.io': [4, socketIo],
+  clock: [4, clock],
   workers: [4, accounts],
   orders: [2, orders],
   rooms: [4, rooms],
@@ -26,13 +29,24 @@ const PROGRAMS: Record<ProgramName, readonly [number, Start]> = {
   streams: [1, streams],
 }
 
+/** The work of these programs does not grow with the rate. */
+const FIXED: readonly ProgramName[] = ['consumer', 'clock', 'streams']
+
+interface Running {
+  readonly name: ProgramName
+  readonly meter: Meter
+  readonly program: Program
+  readonly work: () => Promise<void>
+  loop: OpenLoop
+}
+
 export type Harms = ReadonlyMap<ProgramName, Harm>
 
 export class Clients {
-  readonly #running: { name: ProgramName; meter: Meter; program: Program; loop: OpenLoop }[] = []
+  readonly #running: Running[] = []
 
   /** One program after another, because all would load their code and open their workers on the same cores. */
-  async start(names: readonly ProgramName[], upstream: EventEmitter, note: (text: string) => void) {
+  async start(names: readonly ProgramName[], upstream: Upstream, note: (text: string) => void) {
     // The long answers come first, because they need the longest to reach their full number.
     for (const name of names.toSorted(
       (a, b) => Number(b === 'streams') - Number(a === 'streams'),
@@ -40,10 +54,26 @@ export class Clients {
       const [perSecond, start] = PROGRAMS[name]
       const meter = new Meter(perSecond, (text) => note(`${name}: ${text}`))
       const program = start(meter, upstream)
-      const loop = new OpenLoop(perSecond, (n) => program.work(n)).start()
-      this.#running.push({ name, meter, program, loop })
+      let pieces = 0
+      const work = () => program.work(++pieces)
+      const loop = new OpenLoop(perSecond, work).start()
+      this.#running.push({ name, meter, program, work, loop })
       await sleep(START_GAP_MS)
     }
+  }
+
+  /** Multiplies the work of the table. */
+  setRate(rate: number): void {
+    for (const each of this.#running.filter(({ name }) => !FIXED.includes(name))) {
+      each.meter.perSecond = rate * PROGRAMS[each.name][0]
+      void each.loop.stop()
+      each.loop = new OpenLoop(each.meter.perSecond, each.work).start()
+    }
+  }
+
+  /** The pieces of work of all programs. */
+  get perSecond(): number {
+    return Math.round(this.#running.reduce((sum, { meter }) => sum + meter.perSecond, 0))
   }
 
   get areWaiting(): boolean {

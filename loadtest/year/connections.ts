@@ -7,8 +7,8 @@ import { createInterface } from 'node:readline'
 import { connect } from 'node:tls'
 import { io } from 'socket.io-client'
 import { type ClientOptions, WebSocket } from 'ws'
+import { ADDRESS, PORTS } from './files.ts'
 import { LATE_MS, type Meter, PATIENCE_MS } from './meter.ts'
-import { ADDRESSES, PORTS } from './project.ts'
 import { expectRight, type Program, paddingOf, TLS } from './requests.ts'
 
 const CLIENTS = 8
@@ -110,8 +110,6 @@ class Talker {
   }
 }
 
-const addressOf = (client: number): string => ADDRESSES[client % ADDRESSES.length]!
-
 /** `arePairs`: clients 0 and 1 hear each other's replies, and so on. */
 export function talking(meter: Meter, dialOf: (client: number) => Dial, arePairs = false): Program {
   const talkers = Array.from({ length: CLIENTS }, (_, i) => new Talker(dialOf(i), meter))
@@ -125,11 +123,10 @@ export function talking(meter: Meter, dialOf: (client: number) => Dial, arePairs
   }
 }
 
-/** The two clients of a room use different virtual IPs. */
 export function rooms(meter: Meter): Program {
   const dialOf: (client: number) => Dial = (client) => (listener) => {
     const room = Math.floor(client / 2)
-    const socket = new WebSocket(`wss://${addressOf(client)}/room/${room}`, TLS as ClientOptions)
+    const socket = new WebSocket(`wss://${ADDRESS}/room/${room}`, TLS as ClientOptions)
     socket.on('error', () => {}).on('open', () => listener.open())
     socket.on('message', (data: Buffer) => listener.message(data.toString()))
     socket.on('close', (code, reason) => listener.close(`${code} ${reason.toString()}`))
@@ -139,8 +136,8 @@ export function rooms(meter: Meter): Program {
 }
 
 export function tcp(meter: Meter): Program {
-  return talking(meter, (client) => (listener) => {
-    const socket = connect({ host: addressOf(client), port: PORTS.tcp, ...TLS })
+  return talking(meter, () => (listener) => {
+    const socket = connect({ host: ADDRESS, port: PORTS.tcp, ...TLS })
     socket.setNoDelay().on('secureConnect', () => listener.open())
     createInterface(socket)
       .on('line', (line) => listener.message(line))
@@ -152,10 +149,10 @@ export function tcp(meter: Meter): Program {
 
 /** The client of Socket.IO, with its own ways to connect again and to hold messages back. */
 export function socketIo(meter: Meter): Program {
-  const sockets = Array.from({ length: CLIENTS }, (_, client) => {
+  const sockets = Array.from({ length: CLIENTS }, () => {
     // Its requests cannot name another server than the address.
     const options = { forceNew: true, rejectUnauthorized: false }
-    return io(`https://${addressOf(client)}`, options).on('disconnect', (why) => meter.close(why))
+    return io(`https://${ADDRESS}`, options).on('disconnect', (why) => meter.close(why))
   })
   const say = async (n: number): Promise<void> => {
     const socket = sockets[n % CLIENTS]!.timeout(PATIENCE_MS)

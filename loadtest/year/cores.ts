@@ -1,7 +1,13 @@
-/** How busy the cores are. The neighbours of a virtual machine can slow it down without any sign in its load or its steal time. */
-import type { CpuInfo } from 'node:os'
+/** How busy the cores are, and the rate of requests that makes them as busy as a run wants them. */
+import { type CpuInfo, cpus } from 'node:os'
 
 type Cores = readonly Pick<CpuInfo, 'times'>[]
+
+/** The cores may be so much busier than wanted. */
+export const EXCESS_PERCENT_MAX = 6
+/** A guess of what one more unit of the rate adds. */
+const FIRST_SLOPE_PERCENT = 12
+const TRIES_MAX = 12
 
 /** Takes two results of `os.cpus()`. */
 export function busyPercentBetween(before: Cores, after: Cores): number {
@@ -12,4 +18,35 @@ export function busyPercentBetween(before: Cores, after: Cores): number {
   }
   const busyMs = gainOf(['user', 'nice', 'sys', 'irq'])
   return Math.round((100 * busyMs) / (busyMs + gainOf(['idle'])))
+}
+
+export async function busyPercentDuring(work: Promise<unknown>): Promise<number> {
+  const before = cpus()
+  await work
+  return busyPercentBetween(before, cpus())
+}
+
+/**
+ * Resolves with the last rate that it has tried, which is at least 1. It aims above `wantedPercent`, because processes need
+ * less when they have run for a while.
+ */
+export async function findRate(
+  wantedPercent: number,
+  busyPercentAt: (rate: number) => Promise<number>,
+): Promise<number> {
+  const aim = wantedPercent + EXCESS_PERCENT_MAX / 2
+  const base = await busyPercentAt(1)
+  let [rate, busy] = [1, base]
+  for (let tries = 1; tries < TRIES_MAX; tries++) {
+    const mayExceed = rate === 1 || tries > TRIES_MAX / 2
+    if (busy > wantedPercent && (mayExceed || busy <= wantedPercent + EXCESS_PERCENT_MAX))
+      return rate
+    // Further requests cost less than the first, because they share wake-ups and commits.
+    const slope =
+      rate > 1 && busy > base ? (0.75 * (busy - base)) / (rate - 1) : FIRST_SLOPE_PERCENT
+    const next = Math.min(rate + (aim - busy) / slope, 3 * rate)
+    rate = Math.max(1, Math.round(10 * next) / 10)
+    busy = await busyPercentAt(rate)
+  }
+  throw new Error(`no rate keeps the cores ${wantedPercent} % busy`)
 }

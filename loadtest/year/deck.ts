@@ -13,7 +13,7 @@ export interface Deal {
   /** Shuffles the cases. The first round has this seed, too, and each further round the next. */
   readonly seed: number
   readonly rounds: number
-  /** In place of drawn cases, each round has all with one of these texts in their name. */
+  /** In place of drawn cases, each round has all with one of these texts in their name, such as `reboot primary`. */
   readonly cases?: string | undefined
 }
 
@@ -24,7 +24,8 @@ export function deal({ seed, rounds, cases: wanted }: Deal): Turn[] {
     const { cases, shuffle, draws = 1 } = EVENTS[event]
     const names = Object.keys(cases)
     const all = shuffle?.(shuffler) ?? sample(shuffler, names, names.length)
-    const deck = all.filter((name) => (wanted ?? '').split(',').some((text) => name.includes(text)))
+    const texts = (wanted ?? '').split(',')
+    const deck = all.filter((name) => texts.some((text) => `${event} ${name}`.includes(text)))
     return { event, count: wanted === undefined ? draws : deck.length, deck }
   })
   const turns = Array.from({ length: rounds }, (_, round) => {

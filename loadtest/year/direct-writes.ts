@@ -20,10 +20,11 @@ export class DirectWrites {
   #lastId = 0
   #isStopped = false
 
-  constructor(hosts: readonly string[]) {
+  constructor(hosts: readonly string[], port = 5432) {
     this.#pools = hosts.map((host) =>
       new pg.Pool({
         host,
+        port,
         user: 'aries',
         password: PASSWORDS.STORE_PASSWORD,
         database: 'aries',

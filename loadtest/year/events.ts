@@ -1,5 +1,6 @@
 /** What happens to the cluster in a year. */
-import { rmSync, writeFileSync } from 'node:fs'
+import { randomUUID } from 'node:crypto'
+import { existsSync, rmSync, writeFileSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { type Random, sample } from '../../src/base/world.ts'
 import { nodeBeside } from '../../test/addresses/rig.ts'
@@ -11,19 +12,22 @@ import {
   losePackets,
   type Repair,
 } from '../../test/helpers/bad-links.ts'
-import { until } from '../../test/helpers/until.ts'
-import { type Cluster, GUEST, WITH_FRONT } from './cluster.ts'
+import { addGuest, removeGuest, replace } from './changes.ts'
+import { type Cluster, poll } from './cluster.ts'
 import { ROLES, type StoreRole } from './managed-store.ts'
 import type { Code } from './project.ts'
-import type { EventName } from './year.ts'
+import { type EventName, HOLDER, SPARE } from './year.ts'
 
 const CALM_MS = 20_000
 /** A machine that reboots is off for so long. */
 const OFF_MS = 10_000
-const LEAVE_TIMEOUT_MS = 180_000
+const HANG_TIMEOUT_MS = 180_000
 
-/** Resolves with a repair if the event is a fault that lasts until then. */
-type Act = (cluster: Cluster, random: Random) => Promise<unknown>
+/**
+ * Resolves with a repair if the event is a fault that lasts until then. `beginAnew` waits until the clients are unharmed, and
+ * forgets their harm so far.
+ */
+type Act = (cluster: Cluster, random: Random, beginAnew: () => Promise<void>) => Promise<unknown>
 
 export interface Event {
   /** They are drawn like cards, so all come before any comes again. */
@@ -34,14 +38,24 @@ export interface Event {
   readonly draws?: number
 }
 
-/** A case for each machine, by its role in PostgreSQL. */
+/**
+ * A case for each machine, by its role in PostgreSQL. Only the primary's machine has the virtual IP when it is hit, so a third
+ * of the cases hit the holder, whatever has come before.
+ */
 function atMachines(
   roles: readonly StoreRole[],
   act: (cluster: Cluster, machine: string) => Promise<unknown>,
   prefix = '',
 ): Record<string, Act> {
   const at = (role: StoreRole): Act => {
-    return async (cluster) => act(cluster, await cluster.machineOf(role))
+    return async (cluster, _, beginAnew) => {
+      const machine = await cluster.machineOf(role)
+      if ((machine === (await cluster.holder())) !== (role === 'primary')) {
+        await cluster.moveAddressTo(await cluster.machineOf('primary'))
+        await beginAnew()
+      }
+      return act(cluster, machine)
+    }
   }
   return Object.fromEntries(roles.map((role) => [prefix + role, at(role)]))
 }
@@ -53,7 +67,7 @@ async function pushCode(cluster: Cluster): Promise<void> {
 
 async function pushBug(cluster: Cluster): Promise<void> {
   cluster.project.writeCode('throws')
-  const { code, stdout, stderr } = await cluster.aries('push')
+  const { code, stdout, stderr } = await cluster.aries(['push'])
   cluster.project.writeCode('right')
   if (code === 0) await cluster.succeed('rollback')
   if (!stderr.includes('is undone')) throw new Error(`no trial undoes a bug: ${stdout}${stderr}`)
@@ -63,7 +77,7 @@ async function pushBug(cluster: Cluster): Promise<void> {
 async function pushWrongAnswers(cluster: Cluster, kind: Code, hasCheck: boolean): Promise<void> {
   cluster.project.writeCode(kind)
   cluster.project.setCheck(hasCheck)
-  const { code, stdout, stderr } = await cluster.aries('push')
+  const { code, stdout, stderr } = await cluster.aries(['push'])
   cluster.project.writeCode('right')
   cluster.project.setCheck(true)
   if (code === 0) await cluster.succeed('rollback')
@@ -82,6 +96,11 @@ async function pushRoutes(cluster: Cluster): Promise<void> {
   await cluster.succeed('push')
 }
 
+async function changeSecret(cluster: Cluster): Promise<void> {
+  const { code, stdout, stderr } = await cluster.aries(['env', 'set', 'API_KEY'], randomUUID())
+  if (code !== 0) throw new Error(`aries env set: ${stdout}${stderr}`)
+}
+
 async function reboot(cluster: Cluster, machine: string): Promise<void> {
   await cluster.shutDown(machine)
   await sleep(OFF_MS)
@@ -89,15 +108,19 @@ async function reboot(cluster: Cluster, machine: string): Promise<void> {
 }
 
 async function joinAndLeave(cluster: Cluster): Promise<void> {
-  cluster.project.setNodes(4)
-  await cluster.succeed('push')
-  cluster.setUp(GUEST)
-  await cluster.awaitWhole()
+  await addGuest(cluster)
   await sleep(CALM_MS)
-  cluster.project.setNodes(3)
-  await cluster.succeed('push')
-  const hasLeft = (): boolean => cluster.unitOf(nodeBeside(GUEST)).pid === undefined
-  await until('the fourth node has left', hasLeft, LEAVE_TIMEOUT_MS)
+  await removeGuest(cluster)
+}
+
+/** The rows of the power cuts have the harm of the cut. */
+function replaceAfterCut(role: StoreRole): Act {
+  return async (cluster, _, beginAnew) => {
+    const machine = await cluster.machineOf(role)
+    cluster.cutPower(machine)
+    await beginAnew()
+    await replace(cluster, machine)
+  }
 }
 
 export async function backUp(cluster: Cluster): Promise<void> {
@@ -106,14 +129,27 @@ export async function backUp(cluster: Cluster): Promise<void> {
   await cluster.store.run(primary, 'postgres', 'sh', '-c', dump)
 }
 
-type Victims = (status: NodeStatusInfo[], cluster: Cluster) => number[]
+async function statusOf(cluster: Cluster): Promise<NodeStatusInfo[]> {
+  const output = await cluster.succeed('status', '--json')
+  return (JSON.parse(output) as { status: NodeStatusInfo[] }).status
+}
+
+/** Stops the copy beside the holder of the virtual IP, because a front prefers it. Resolves when Aries has killed it. */
+async function hang(cluster: Cluster): Promise<void> {
+  const node = nodeBeside(await cluster.holder())
+  const [group] = webCopies((await statusOf(cluster)).filter(({ id }) => id === node))
+  if (group === undefined) throw new Error(`${node} has no copy that could hang`)
+  process.kill(group, 'SIGSTOP')
+  await poll('the copy is not killed', HANG_TIMEOUT_MS, async () => !existsSync(`/proc/${-group}`))
+}
+
+type Victims = (status: NodeStatusInfo[], holder: string, cluster: Cluster) => number[]
 
 /** Kills one process of each kind. A cluster without a command has no copy and no relay. */
 function crash(...kinds: Victims[]): Act {
   return async (cluster, random) => {
-    const output = await cluster.succeed('status', '--json')
-    const { status } = JSON.parse(output) as { status: NodeStatusInfo[] }
-    const pids = kinds.flatMap((pidsOf) => sample(random, pidsOf(status, cluster), 1))
+    const [status, holder] = await Promise.all([statusOf(cluster), cluster.holder()])
+    const pids = kinds.flatMap((pidsOf) => sample(random, pidsOf(status, holder, cluster), 1))
     if (pids.length === 0) throw new Error('no process is there to be killed')
     for (const pid of pids) process.kill(pid, 'SIGKILL')
     // Members need a moment to notice.
@@ -121,15 +157,29 @@ function crash(...kinds: Victims[]): Act {
   }
 }
 
-const members = (wanted: string) => (status: NodeStatusInfo[]) =>
-  status.filter(({ role }) => role === wanted).map(({ pid }) => pid)
+const nodes: Victims = (status) =>
+  status.filter(({ role }) => role === 'node').map(({ pid }) => pid)
 const children = (wanted: string) => (status: NodeStatusInfo[]) =>
   status.flatMap(({ processes }) =>
     processes.filter(({ role }) => role === wanted).map(({ pid }) => pid),
   )
 /** The groups of the copies, because the first process of a copy may be a shell. */
-const copies: Victims = (status) =>
-  status.flatMap(({ copies: own = [] }) => own.flatMap(({ pid }) => (pid === 0 ? [] : -pid)))
+const groupsOf = (copies: NodeStatusInfo['copies'] = []): number[] =>
+  copies.flatMap(({ pid }) => (pid === 0 ? [] : -pid))
+const allCopies: Victims = (status) => status.flatMap(({ copies }) => groupsOf(copies))
+const webCopies = (status: NodeStatusInfo[]): number[] =>
+  status.flatMap(({ copies }) => groupsOf(copies?.filter(({ command }) => command === 'command')))
+
+function frontCrashes(place: string): Record<string, Act> {
+  const fronts = (status: NodeStatusInfo[], holder: string) =>
+    status.filter(({ id, role }) => role === 'front' && (id === holder) === (place === HOLDER))
+  return {
+    [`front ${place}`]: crash((status, holder) => fronts(status, holder).map(({ pid }) => pid)),
+    [`keeper ${place}`]: crash((status, holder, cluster) =>
+      fronts(status, holder).map(({ id }) => cluster.unitOf(id).pid!),
+    ),
+  }
+}
 
 export async function cutPower(cluster: Cluster, machine: string): Promise<Repair> {
   cluster.cutPower(machine)
@@ -176,21 +226,24 @@ export const EVENTS: Record<EventName, Event> = {
   rollback: { cases: wrongCases({ hasCheck: true }) },
   unchecked: { cases: wrongCases({ hasCheck: false }) },
   routes: { cases: { '': pushRoutes } },
+  secret: { cases: { '': changeSecret } },
   upgrade: { cases: { '': (cluster) => cluster.succeed('restart') } },
   reboot: { draws: 3, cases: atMachines(ROLES, reboot) },
   join: { cases: { '': joinAndLeave } },
   backup: { cases: { '': backUp } },
   crash: {
-    draws: 2,
+    draws: 3,
     cases: {
-      keeper: crash((_, cluster) => WITH_FRONT.map((id) => cluster.unitOf(id).pid!)),
-      front: crash(members('front')),
-      node: crash(members('node')),
+      ...frontCrashes(HOLDER),
+      ...frontCrashes(SPARE),
+      node: crash(nodes),
       host: crash(children('host'), children('relay')),
-      pool: crash(children('pool'), copies),
+      pool: crash(children('pool'), allCopies),
     },
   },
+  hang: { cases: { '': hang } },
   'power-cut': { cases: atMachines(['standby', 'monitor'], cutPower) },
   'primary-cut': { cases: atMachines(['primary'], cutPower) },
+  replace: { cases: Object.fromEntries(ROLES.map((role) => [role, replaceAfterCut(role)])) },
   sick: { draws: 5, cases: sickCases(), shuffle: shuffleSickCases },
 }

@@ -4,12 +4,13 @@ import { randomInt } from 'node:crypto'
 import { existsSync, readFileSync, renameSync } from 'node:fs'
 import { type Report, writeJson } from '../report.ts'
 import type { Deal, Progress, Turn } from './deck.ts'
-import type { Play, ProgramName } from './year.ts'
+import type { Conditions } from './stage.ts'
+import type { Play } from './year.ts'
 
 /** All plays of one file share these. */
-export interface Plan extends Deal {
-  readonly programs: readonly ProgramName[]
-}
+export interface Plan extends Deal, Conditions {}
+
+const KEYS = ['seed', 'rounds', 'programs', 'cases', 'busy', 'rate', 'trial'] as const
 
 type Wanted = Omit<Plan, 'seed'> & { readonly seed?: number | undefined }
 
@@ -23,9 +24,10 @@ export function readFigures(file: string | undefined, wanted: Wanted): Progress 
   const { setup = {}, rows, faults = [] } = report
   const plan = { ...wanted, seed: wanted.seed ?? Number(setup['seed']) }
   const refusal = (why: string) => new Error(`${file} ${why}. Delete it to begin anew.`)
-  if (setup['programs'] === undefined) throw refusal('is from an older model of the year')
+  if ((setup['busy'] ?? setup['rate']) === undefined)
+    throw refusal('is from an older model of the year')
   const had: Record<string, string | undefined> = { ...setup, rounds: `${report.rounds}` }
-  for (const key of ['seed', 'rounds', 'programs', 'cases'] as const) {
+  for (const key of KEYS) {
     if (plan[key]?.toString() === had[key]) continue
     throw refusal(`goes on only ${had[key] ? `with --${key} ${had[key]}` : `without --${key}`}`)
   }
@@ -41,6 +43,9 @@ export function setupOf(plan: Plan, missing: readonly Turn[], earlierFaults: rea
     seed: `${plan.seed}`,
     programs: plan.programs.join(),
     cases: plan.cases ?? '',
+    busy: `${plan.busy ?? ''}`,
+    rate: `${plan.rate ?? ''}`,
+    trial: plan.trial ?? '',
     missing: Array.from(counts, ([event, { length }]) => `${length} of \`${event}\``).join(', '),
     earlierFaults: earlierFaults.join('\n'),
   }

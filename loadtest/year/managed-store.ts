@@ -12,6 +12,8 @@ import {
 } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
+import { MARK } from '../../src/setup/facts.ts'
+import type { Step } from '../../src/setup/steps.ts'
 import type { Rig } from '../../test/addresses/rig.ts'
 import { MAIN } from '../../test/helpers/aries.ts'
 import { exitOf, signalTree } from '../../test/helpers/exit.ts'
@@ -58,12 +60,17 @@ export class ManagedStore {
   readonly url: string
   /** Of the data servers. */
   readonly hosts: readonly string[]
+  /** Further machines are set up with these. */
+  passwords = PASSWORDS
   readonly #rig: Hosts
+  readonly #variables: Record<string, string>
   readonly #folder = mkdtempSync('/tmp/aries-failover-')
   readonly #managers = new Map<string, ChildProcess>()
   #watcher: Unit | undefined
 
-  constructor(rig: Hosts) {
+  /** `variables`: for `set-up.sh` and all other programs. `url` does not heed them. */
+  constructor(rig: Hosts, variables: Record<string, string> = {}) {
+    this.#variables = variables
     this.#rig = rig
     this.hosts = [FIRST.primary, FIRST.standby].map((id) => rig.hostOf(id))
     this.url = `postgres://aries:${PASSWORDS.STORE_PASSWORD}@${this.hosts.join()}/aries?target_session_attrs=read-write&sslmode=require`
@@ -112,11 +119,23 @@ export class ManagedStore {
   /** Runs a command as `user` on a running machine. Resolves with its output, and rejects if it fails. */
   async run(id: string, user: 'postgres' | 'nobody', ...command: string[]): Promise<string> {
     const enter = ['--target', `${this.#managers.get(id)!.pid}`, '--net', '--mount', '--ipc']
-    const become = ['setpriv', '--reuid', user, '--regid', 'nogroup', '--clear-groups']
+    const group = user === 'postgres' ? user : 'nogroup'
+    const become = ['setpriv', '--reuid', user, '--regid', group, '--clear-groups']
     const env = user === 'postgres' ? this.#envOf(id) : { PATH }
     const args = [...enter, ...become, ...command]
     const options = { env, timeout: COMMAND_TIMEOUT_MS }
     return (await promisify(execFile)('nsenter', args, options)).stdout.trim()
+  }
+
+  /** Runs a step of `aries setup` as the user postgres, with the machine's own folder in place of those of a system. */
+  async runStep(id: string, step: Step, input = ''): Promise<void> {
+    if (!('script' in step)) throw new Error(`the step ${step.name} has no script`)
+    const script = step.script
+      .replaceAll('runuser -u postgres -- ', '')
+      .replaceAll('/run/aries-postgres', '/run')
+      .replaceAll(new RegExp(`/var/lib/postgresql|/var/log|${MARK}`, 'g'), join(this.#folder, id))
+    const head = `systemctl() { :; }; journalctl() { :; }; exec <<'END'\n${input}\nEND\n`
+    await this.run(id, 'postgres', 'sh', '-ec', head + script, 'sh', ...step.args)
   }
 
   /** Leaves a machine that has crashed with an empty disk. */
@@ -193,7 +212,7 @@ export class ManagedStore {
       file: 'postgres/aries-postgres-watcher.service',
       command: ['sh', '-c', BESIDE_MANAGER, `${pid}`, process.execPath, MAIN, 'watch-postgres'],
       cwd: '/',
-      env: { PATH, HOME: join(this.#folder, FIRST.monitor) },
+      env: { ...this.#variables, PATH, HOME: join(this.#folder, FIRST.monitor) },
       logFile: this.#logOf('watcher'),
     })
     this.#watcher.start()
@@ -214,7 +233,8 @@ export class ManagedStore {
   #envOf(id: string): Record<string, string> {
     const home = join(this.#folder, id)
     return {
-      ...PASSWORDS,
+      ...this.passwords,
+      ...this.#variables,
       PATH,
       USER: 'postgres',
       HOME: home,

@@ -7,17 +7,17 @@ export const LATE_MS = 1_000
 export const PATIENCE_MS = 15_000
 
 export class Meter {
-  readonly #perSecond: number
+  /** The work comes at a steady rate, so each harmed piece is `1 / perSecond` of an outage second. */
+  perSecond: number
   readonly #note: (text: string) => void
   /** The pieces of work whose next part is late. */
   readonly #overdue = new Set<unknown>()
-  #harmed = 0
+  #outageSeconds = 0
   #failed = 0
   #closed = 0
 
-  /** The work comes at a steady rate, so each harmed piece is `1 / perSecond` of an outage second. */
   constructor(perSecond: number, note: (text: string) => void) {
-    this.#perSecond = perSecond
+    this.perSecond = perSecond
     this.#note = note
   }
 
@@ -28,8 +28,7 @@ export class Meter {
 
   /** Since the start. */
   get harm(): Harm {
-    const outageSeconds = this.#harmed / this.#perSecond
-    return { outageSeconds, failed: this.#failed, closed: this.#closed }
+    return { outageSeconds: this.#outageSeconds, failed: this.#failed, closed: this.#closed }
   }
 
   /**
@@ -38,13 +37,14 @@ export class Meter {
    */
   async measure(dueMs: readonly number[], work: (arrived: () => void) => Promise<void>) {
     const beganMs = performance.now()
+    const wholeSeconds = 1 / this.perSecond
     let [arrivals, late] = [0, 0]
     const timers: NodeJS.Timeout[] = dueMs.map((ms, part) =>
       setTimeout(() => {
         if (arrivals > part) return
         late++
         this.#overdue.add(timers)
-        this.#harmed += 1 / dueMs.length
+        this.#outageSeconds += wholeSeconds / dueMs.length
       }, ms + LATE_MS),
     )
     const took = (): string => `after ${Math.round(performance.now() - beganMs)} ms`
@@ -56,7 +56,7 @@ export class Meter {
       if (late > 0) this.#note(`late, ${took()}`)
     } catch (error) {
       this.#failed++
-      this.#harmed += 1 - late / dueMs.length
+      this.#outageSeconds += wholeSeconds * (1 - late / dueMs.length)
       this.#note(`failed ${took()}: ${(error as Error).message}`)
     }
     for (const timer of timers) clearTimeout(timer)

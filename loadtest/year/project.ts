@@ -1,20 +1,15 @@
-/** The project that is pushed: the configuration of the set-up by hand, with a route for each program. */
+/** The project that is pushed: the programs, with the configuration of `files.ts`. */
 import { createHash } from 'node:crypto'
 import { cpSync, existsSync, readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { parse } from 'yaml'
-import { blocksOf, ROOT } from '../../test/docs/pages.ts'
-import { SWITCH_ADDRESS } from '../../test/helpers/machines.ts'
+import type { Project as Files } from '../../src/setup/project.ts'
+import { ROOT } from '../../test/docs/pages.ts'
 import { writeFiles } from '../../test/helpers/write-files.ts'
+import { configOf, filesOfSetUp, UPSTREAM, type Variant } from './files.ts'
 
-export const ADDRESSES = ['10.77.0.101', '10.77.0.102']
-export const PORTS = { https: 443, tcp: 9000, upstream: 9100 }
 /** The alarm of a reminder is due so long after its request. */
 export const ALARM_MS = 100
-const UPSTREAM = `http://${SWITCH_ADDRESS}:${PORTS.upstream}`
 const PACKAGES = ['express', 'socket.io', 'esbuild']
-/** These files are on each machine, beside its configuration. */
-const TLS = { certificates: [{ cert: './site.pem', key: './site.key' }] }
 
 /** What `answer` does in a release. A trial catches `throws`, and cannot see wrong answers. */
 const ANSWERS = {
@@ -25,25 +20,16 @@ const ANSWERS = {
 }
 export type Code = keyof typeof ANSWERS
 
-const GUIDE = blocksOf('docs/reference/manual-setup.md')
-
-/** The first such file of the set-up by hand, with the addresses of the benchmark. */
-export function ofGuide(file: string): string {
-  return GUIDE.find((block) => block.file === file)!.code.replaceAll('10.0.0.', '10.77.0.')
-}
-
 export class Project {
   readonly folder: string
-  readonly #store: string
+  #files: Files
+  #variant: Variant
   #release = 0
-  #routes = 0
-  #epoch = 0
-  #hasCheck = true
 
-  /** `store` has no password, which a push would refuse. */
-  constructor(folder: string, store: string) {
+  constructor(folder: string, hosts: readonly string[], trial: string | undefined) {
     this.folder = folder
-    this.#store = store
+    this.#files = filesOfSetUp(hosts)
+    this.#variant = { offer: 1, hasCheck: true, trial }
     cpSync(join(import.meta.dirname, 'project'), folder, { recursive: true })
     for (const name of PACKAGES) copyPackage(name, ROOT, folder)
     const dependencies = Object.fromEntries(PACKAGES.map((name) => [name, '*']))
@@ -60,8 +46,11 @@ export class Project {
       'wrangler.json': JSON.stringify(wrangler),
     })
     this.changeCode()
-    this.changeRoutes()
-    this.setNodes(3)
+    this.#vary({})
+  }
+
+  get clusterFile(): string {
+    return this.#files.map.text
   }
 
   /** Changes the code of all programs, and builds the site with a script of another name. */
@@ -84,57 +73,26 @@ export class Project {
 
   /** Renames one route, and changes a header of a busy route. */
   changeRoutes(): void {
-    this.#routes++
-    this.#writeConfig()
+    this.#vary({ offer: this.#variant.offer + 1 })
   }
 
   /** Says whether the next pushes have a `push.check`. */
   setCheck(hasCheck: boolean): void {
-    this.#hasCheck = hasCheck
-    this.#writeConfig()
+    this.#vary({ hasCheck })
   }
 
-  #writeConfig(): void {
-    const version = `${this.#routes}`
-    const chat = { worker: '../chat.js', key: 'all' }
-    const config = {
-      ...(parse(ofGuide('config/aries.yaml')) as object),
-      store: this.#store,
-      cloudflare: '..',
-      // Each machine would otherwise take all cores of the computer for its own.
-      front: { moveTls: true, shards: 1 },
-      pool: { threads: 1 },
-      ...(this.#hasCheck && { push: { check: 'node smoke.js' } }),
-      listeners: [
-        { http: `0.0.0.0:${PORTS.https}`, tls: TLS },
-        { tcp: `0.0.0.0:${PORTS.tcp}`, tls: TLS, worker: '../lines.js', key: 'all' },
-      ],
-      routes: [
-        { path: `/offer/${version}/*`, upstreams: [UPSTREAM] },
-        { path: '/upstream', upstreams: [UPSTREAM], responseHeaders: { set: { Offer: version } } },
-        { path: '/site/*', files: '../dist', fallback: 'index.html' },
-        { path: '/api', task: '../api.js' },
-        { path: '/command', command: 'node server.js' },
-        { path: '/tokens', task: '../tokens.js' },
-        { path: '/socket.io/*', ...chat },
-        ...['account', 'order', 'room'].map((name) => {
-          return { path: `/${name}/:key`, worker: `../${name}.js` }
-        }),
-      ],
-      classes: { chat: { isolation: 'process', sleepAfterMs: 0 } },
-      schedules: { awake: { ...chat, everyMs: '1m' } },
-    }
-    writeFiles(this.folder, { 'config/aries.yaml': JSON.stringify(config) })
+  /** Takes an edit of `aries setup`. */
+  edit(change: (files: Files) => Files): void {
+    this.#files = change(this.#files)
+    this.#vary({})
   }
 
-  /** Writes the cluster file of the guide, with virtual IPs and a node on each of so many machines. */
-  setNodes(count: number): void {
-    const map = parse(ofGuide('config/cluster.yaml')) as { nodes: object[] }
-    const nodes = Array.from({ length: count }, (_, i) => {
-      return { ...map.nodes[0], id: `n${i + 1}`, host: `10.77.0.${i + 1}` }
+  #vary(change: Partial<Variant>): void {
+    this.#variant = { ...this.#variant, ...change }
+    writeFiles(this.folder, {
+      'config/aries.yaml': configOf(this.#files, this.#variant),
+      'config/cluster.yaml': this.clusterFile,
     })
-    const changed = { ...map, epoch: ++this.#epoch, nodes, virtualAddresses: ADDRESSES }
-    writeFiles(this.folder, { 'config/cluster.yaml': JSON.stringify(changed) })
   }
 }
 

@@ -1,14 +1,14 @@
 /** The clients of the programs that get requests. They are those of undici, which repeats only what HTTP/2 has refused unread. */
-import { EventEmitter, once } from 'node:events'
+import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
-import { createServer } from 'node:http'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { createSecureContext } from 'node:tls'
 import { Agent, request } from 'undici'
-import { SWITCH_ADDRESS } from '../../test/helpers/machines.ts'
 import { tlsFile } from '../../test/helpers/tls.ts'
+import { ADDRESS } from './files.ts'
 import { type Meter, PATIENCE_MS } from './meter.ts'
-import { ADDRESSES, ALARM_MS, PORTS } from './project.ts'
+import { ALARM_MS } from './project.ts'
+import type { Upstream } from './upstream.ts'
 
 const secureContext = createSecureContext({ ca: readFileSync(tlsFile('ca.pem')) })
 export const TLS = { secureContext, servername: 'shop.example' }
@@ -34,7 +34,6 @@ export function expectRight(answer: string): void {
   if (answer !== 'right') throw new Error(`the answer is "${answer.slice(0, 200)}"`)
 }
 
-/** Each request goes to one of the virtual IPs, as by DNS. */
 class Http {
   readonly #agent: Agent
 
@@ -43,8 +42,7 @@ class Http {
   }
 
   async open(path: string, body?: string) {
-    const address = ADDRESSES[Math.floor(Math.random() * ADDRESSES.length)]!
-    const response = await request(`https://${address}${path}`, {
+    const response = await request(`https://${ADDRESS}${path}`, {
       dispatcher: this.#agent,
       // The drain of a virtual IP holds the next request of a slow client for up to 28 s.
       headersTimeout: 2 * PATIENCE_MS,
@@ -53,7 +51,7 @@ class Http {
     })
     if (response.statusCode === 200) return response.body
     const text = (await response.body.text()).slice(0, 200)
-    throw new Error(`${path} at ${address} gets ${response.statusCode}: ${text.trim()}`)
+    throw new Error(`${path} gets ${response.statusCode}: ${text.trim()}`)
   }
 
   async text(path: string, body?: string): Promise<string> {
@@ -61,19 +59,6 @@ class Http {
   }
 
   stop = (): Promise<void> => this.#agent.destroy()
-}
-
-/** The upstream, which is also the webhook of the reminders. `events` gets the id of each reminder. */
-export async function startUpstream() {
-  const events = new EventEmitter().setMaxListeners(0)
-  const server = createServer((incoming, response) => {
-    incoming.resume().on('end', () => {
-      events.emit(incoming.url!)
-      response.end('right')
-    })
-  }).listen(PORTS.upstream, SWITCH_ADDRESS)
-  await once(server, 'listening')
-  return { events, stop: () => server.close().closeAllConnections() }
 }
 
 /** Every second request is a POST. */
@@ -142,12 +127,12 @@ export const accounts = (meter: Meter): Program =>
 export const orders = (meter: Meter): Program => writesTo((n) => `/order/${n}`, meter)
 
 /** The work ends when the alarm has called the webhook. */
-export function reminders(meter: Meter, upstream: EventEmitter): Program {
+export function reminders(meter: Meter, { calls }: Upstream): Program {
   const writer = new Writer()
   const remind = async (n: number): Promise<void> => {
     const signal = AbortSignal.timeout(PATIENCE_MS)
     let awaited = 'response'
-    const reminded = once(upstream, `/reminded/${n}`, { signal }).catch(() => {
+    const reminded = once(calls, `/reminded/${n}`, { signal }).catch(() => {
       throw new Error(`the ${awaited} of /reminders/${n % OBJECTS} does not come`)
     })
     const written = writer.write(`/reminders/${n % OBJECTS}`, n).then(() => {

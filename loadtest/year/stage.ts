@@ -1,6 +1,6 @@
-/** Sets up the cluster of the production guide with its clients, and looks for each write at the end. */
+/** Sets up the cluster of `aries setup` with its clients, and looks for each write at the end. */
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs'
-import { cpus, tmpdir } from 'node:os'
+import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Option } from 'commander'
@@ -9,23 +9,32 @@ import { enterOwnNetwork } from '../own-network.ts'
 import { progress } from '../report.ts'
 import { Clients, type Harms } from './clients.ts'
 import { Cluster } from './cluster.ts'
-import { busyPercentBetween } from './cores.ts'
-import { startUpstream } from './requests.ts'
+import { busyPercentDuring, EXCESS_PERCENT_MAX, findRate } from './cores.ts'
+import { startUpstream } from './upstream.ts'
 import type { ProgramName } from './year.ts'
 
-/** The harm has ended when a stretch has none. A stretch outlasts a flap of a link, and the wait before a failback. */
+/** The harm has ended when a stretch has none. A stretch outlasts a flap of a link. */
 export const STRETCH_MS = 12_000
 export const STRETCHES_MAX = 5
+/** A new rate runs for the first time, and is then measured for the second. */
+const RATE_MS = { settling: 2_000, measured: 10_000 }
 export const NEEDS =
   'Needs root and `apt-get install nftables iputils-ping pg-auto-failover-cli postgresql-15-auto-failover`.'
+
+export interface Conditions {
+  readonly programs: readonly ProgramName[]
+  /** Requests keep at least this percentage of the cores busy. */
+  readonly busy?: number | undefined
+  /** Without `busy`, this multiplies the requests. */
+  readonly rate?: number | undefined
+  readonly trial?: string | undefined
+}
 
 export interface Stage {
   readonly cluster: Cluster
   readonly clients: Clients
   /** Takes what has gone wrong. */
   readonly faults: string[]
-  /** How busy the cores were before the first event. */
-  readonly calmBusyPercent: number
 }
 
 type Act = (stage: Stage) => Promise<void>
@@ -48,8 +57,7 @@ export async function awaitHealing(clients: Clients): Promise<Harms | undefined>
 
 /** Resolves with the faults, whether it has looked for each write, and with a sentence on the logs if they are kept. */
 export async function onStage(
-  programs: readonly ProgramName[],
-  logs: string | undefined,
+  { logs, ...conditions }: Conditions & { readonly logs?: string | undefined },
   act: Act,
 ) {
   if (process.getuid?.() !== 0 || !['nft', 'ping', 'pg_autoctl'].every(isInstalled)) {
@@ -62,7 +70,7 @@ export async function onStage(
   const faults: string[] = []
   let isAudited = false
   try {
-    await perform(programs, folder, faults, act)
+    await perform(conditions, folder, faults, act)
     isAudited = true
   } catch (error) {
     faults.push((error as Error).message)
@@ -76,12 +84,21 @@ export async function onStage(
   }
 }
 
-async function perform(
-  programs: readonly ProgramName[],
-  folder: string,
-  faults: string[],
-  act: Act,
-) {
+/** Leaves the clients at the rate of the whole run. */
+async function setLoad(clients: Clients, { busy, rate = 1 }: Conditions): Promise<void> {
+  if (busy === undefined) return clients.setRate(rate)
+  await findRate(busy, async (tried) => {
+    clients.setRate(tried)
+    await sleep(RATE_MS.settling)
+    const percent = await busyPercentDuring(sleep(RATE_MS.measured))
+    progress(`--rate ${tried}: ${clients.perSecond} pieces of work a second, ${percent} % busy`)
+    if (tried === 1 && percent > busy + EXCESS_PERCENT_MAX)
+      progress(`warning: the machine is not calm, or too small for --busy ${busy}`)
+    return percent
+  })
+}
+
+async function perform(conditions: Conditions, folder: string, faults: string[], act: Act) {
   await using stack = new AsyncDisposableStack()
   for (const signal of ['SIGINT', 'SIGTERM']) {
     // The terminal and the process outside of this network both send the signal.
@@ -90,21 +107,19 @@ async function perform(
       () => stack.disposed || void stack.disposeAsync().then(() => process.exit(1)),
     )
   }
-  const cluster = stack.adopt(await Cluster.create(folder), (each) => each.stop())
+  const cluster = stack.adopt(await Cluster.create(folder, conditions.trial), (each) => each.stop())
   const upstream = stack.adopt(await startUpstream(), (each) => each.stop())
   progress('setting up PostgreSQL and three machines')
   await cluster.start()
   const clients = stack.adopt(new Clients(), (each) => each.stop())
-  await clients.start(programs, upstream.events, (text) => cluster.note(text))
-  const cores = cpus()
-  await awaitHealing(clients)
+  await clients.start(conditions.programs, upstream, (text) => cluster.note(text))
   await clients.awaitFullLoad()
-  const calmBusyPercent = busyPercentBetween(cores, cpus())
-  progress(`without an event, the cores are ${calmBusyPercent} % busy`)
-  await act({ cluster, clients, faults, calmBusyPercent })
+  await setLoad(clients, conditions)
+  if (await awaitHealing(clients)) throw new Error('the clients suffer without an event')
+  await act({ cluster, clients, faults })
   progress('looking for each write')
   await clients.endLoad()
   // A write that is only in the memory of its worker must not pass.
   await cluster.crashNodes()
-  faults.push(...(await clients.audit()))
+  faults.push(...(await clients.audit()), ...cluster.audit())
 }

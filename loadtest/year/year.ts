@@ -9,13 +9,16 @@ export const WEIGHTS = {
   rollback: 1,
   unchecked: 0,
   routes: 50,
+  secret: 12,
   upgrade: 12,
   reboot: 36,
   join: 12,
   backup: 365,
   crash: 12,
+  hang: 2,
   'power-cut': 2,
   'primary-cut': 1,
+  replace: 1,
   sick: 3,
 }
 export type EventName = keyof typeof WEIGHTS
@@ -26,15 +29,27 @@ export const PROGRAM_NAMES = [
   'site',
   'express',
   'command',
-  'socket.io',
+  'consumer',
   'workers',
   'orders',
   'rooms',
   'tcp',
   'object',
+  'socket.io',
+  'clock',
   'streams',
 ] as const
 export type ProgramName = (typeof PROGRAM_NAMES)[number]
+
+/** The names of the crashes of fronts end with these. */
+export const HOLDER = 'with the address'
+export const SPARE = 'without the address'
+
+/** How often a case happens, beside the others of its row. One of three fronts has the virtual IP. */
+export function shareOf(drawn: string): number {
+  if (drawn.endsWith(HOLDER)) return 1 / 3
+  return drawn.endsWith(SPARE) ? 2 / 3 : 1
+}
 
 /** What 99.999 % leave of a year. */
 export const FIVE_NINES_SECONDS = 315
@@ -57,13 +72,17 @@ export interface Play {
   /** What was drawn, such as the machine. */
   readonly drawn: string
   readonly isHealed: boolean
-  /** What it was measured on. Figures up to the first builds of 0.9.0 lack this and the next three. */
+  /** What it was measured on. Figures up to the first builds of 0.9.0 lack this and all that is optional below. */
   readonly commit?: string
   readonly cpu?: string
   /** Whether its run has looked for each write at the end, which a killed run has not. */
   readonly isAudited?: boolean
   readonly tookSeconds?: number
-  /** How busy the cores were before the first event of its run. Older figures lack it. */
+  /** Until the command has ended, or the fault has begun. */
+  readonly actSeconds?: number
+  /** The pieces of work of all programs. */
+  readonly perSecond?: number
+  /** How busy the cores were when the cluster was whole again. */
   readonly calmBusyPercent?: number
   /** Lacks the programs that were not harmed. */
   readonly harm: Partial<Record<ProgramName, Harm>>
@@ -73,9 +92,10 @@ export interface Play {
 export function meanOf(plays: readonly Play[], event: EventName, program: ProgramName): Harm {
   const own = plays.filter((play) => play.event === event)
   const cases = Map.groupBy(own, ({ drawn }) => drawn)
-  const shareOf = ({ drawn }: Play): number => 1 / cases.size / cases.get(drawn)!.length
+  const whole = cases.keys().reduce((sum, drawn) => sum + shareOf(drawn), 0)
+  const partOf = ({ drawn }: Play): number => shareOf(drawn) / whole / cases.get(drawn)!.length
   const mean = (key: keyof Harm): number =>
-    own.reduce((sum, play) => sum + (play.harm[program]?.[key] ?? 0) * shareOf(play), 0)
+    own.reduce((sum, play) => sum + (play.harm[program]?.[key] ?? 0) * partOf(play), 0)
   return { outageSeconds: mean('outageSeconds'), failed: mean('failed'), closed: mean('closed') }
 }
 
@@ -129,18 +149,35 @@ export function tableOf(
   return [['event', 'a year', ...programs], ...rows, ...sum]
 }
 
+/** The titles, and a row for each play. */
+export function playsTableOf(
+  plays: readonly Play[],
+  programs: readonly ProgramName[] = PROGRAM_NAMES,
+): string[][] {
+  const rows = plays.map(({ isHealed, harm, ...play }) => [
+    `${titleOf(play)}${isHealed ? '' : ' (**does not heal**)'}`,
+    ...programs.map((name) => (harm[name] ? cellOf(harm[name]) : '0')),
+  ])
+  return [['event', ...programs], ...rows]
+}
+
 export function titleOf({ event, drawn }: Pick<Play, 'event' | 'drawn'>): string {
   return drawn === '' ? event : `${event}, ${drawn}`
 }
 
-/** The planned events, and the programs whose work may fail in them. Socket.IO restarts with new code or on another node. */
+/** Their connections have TLS, so they close when the virtual IP moves, and lose the messages that are under way. */
+const CONNECTED = ['socket.io', 'rooms', 'tcp']
+
+/** The planned events, and the programs whose work may fail in them. Socket.IO also restarts with new code or on another node. */
 const MAY_FAIL: Partial<Record<EventName, readonly string[]>> = {
   calm: [],
   push: ['socket.io'],
   routes: [],
-  upgrade: ['socket.io'],
-  reboot: ['socket.io'],
+  secret: ['socket.io'],
+  upgrade: CONNECTED,
+  reboot: CONNECTED,
   join: ['socket.io'],
+  replace: ['socket.io'],
   backup: [],
 }
 

@@ -2,13 +2,15 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import t from 'tap'
 import { originOfYear, wholeYear } from '../../docs/results/pages/year.ts'
+import { faultsOfRecords } from '../../loadtest/year/background.ts'
 import { talking } from '../../loadtest/year/connections.ts'
-import { busyPercentBetween } from '../../loadtest/year/cores.ts'
+import { busyPercentBetween, findRate } from '../../loadtest/year/cores.ts'
 import { deal, missingOf, resume, type Turn } from '../../loadtest/year/deck.ts'
 import { readFigures, setupOf, writeFigures } from '../../loadtest/year/figures.ts'
+import { ADDRESS, configOf, filesOfSetUp } from '../../loadtest/year/files.ts'
 import { Meter } from '../../loadtest/year/meter.ts'
-import { ofGuide } from '../../loadtest/year/project.ts'
 import { stopTimeoutMsOf } from '../../loadtest/year/unit.ts'
+import { Queue } from '../../loadtest/year/upstream.ts'
 import {
   type Play,
   PROGRAM_NAMES,
@@ -17,6 +19,7 @@ import {
   titleOf,
   unplayedOf,
 } from '../../loadtest/year/year.ts'
+import { mapOf } from '../../src/setup/project.ts'
 import { until } from '../helpers/until.ts'
 
 const harm = (outageSeconds: number, failed = 0, closed = 0) => ({ outageSeconds, failed, closed })
@@ -48,13 +51,22 @@ t.test('a round that lacks a row gives no year of its own', async (t) => {
   t.equal(tableOf(plays, ['rooms']).at(-1)![2], '124')
 })
 
-t.test('the manual has the files from which the year makes its cluster', async (t) => {
-  t.match(ofGuide('machine/aries.yaml'), '/var/lib/aries')
-  t.match(ofGuide('config/cluster.yaml'), 'id: n3, host: 10.77.0.3')
-  t.match(ofGuide('config/aries.yaml'), 'store:')
+t.test('the cluster has the members and the settings of init and set-up', async (t) => {
+  const hosts = ['10.77.0.1', '10.77.0.2', '10.77.0.3']
+  const files = filesOfSetUp(hosts)
+  const members = hosts.map((host) => ({ host }))
+  t.match(mapOf(files.map), { nodes: members, fronts: members, virtualAddresses: [ADDRESS] })
+  const config = JSON.parse(configOf(files, { offer: 1, hasCheck: true }))
+  t.match(config, { host: { processes: 'auto' }, listeners: [{ http: '0.0.0.0:80' }] })
+  t.strictSame([config.front, config.deploy], [{ shards: 1 }, undefined])
 })
 
-const PLAN = { seed: 7, rounds: 3, programs: PROGRAM_NAMES }
+const PLAN = {
+  seed: 7,
+  rounds: 3,
+  programs: PROGRAM_NAMES,
+  busy: 60,
+}
 const TURNS = deal(PLAN)
 const played = ({ round, event, drawn }: Turn): Play => play(round, event, {}, drawn)
 
@@ -65,14 +77,14 @@ t.test('three rounds deal each sickness once, and each other case at least once'
     const counts = ['sick', 'crash', 'rollback', 'unchecked'].map(
       (event) => new Set(casesOf(event)).size,
     )
-    t.strictSame([casesOf('sick').length, ...counts], [15, 15, 5, 2, 2])
+    t.strictSame([casesOf('sick').length, ...counts], [15, 15, 7, 2, 2])
   }
   t.strictSame(deal(PLAN), TURNS, 'the seed repeats the deal')
   t.notSame(deal({ ...PLAN, seed: 8 }).map(titleOf), TURNS.map(titleOf))
 })
 
 t.test('the first plays give a year, and no case is repeated before all have come', async (t) => {
-  t.strictSame(unplayedOf(TURNS.slice(0, 12).map(played)), [])
+  t.strictSame(unplayedOf(TURNS.slice(0, 15).map(played)), [])
   const cases = new Set(TURNS.map(titleOf))
   t.strictSame(new Set(TURNS.slice(0, cases.size).map(titleOf)), cases)
 })
@@ -96,7 +108,7 @@ t.test('rows that are measured again lose their plays and their faults', async (
 
 t.test('the file keeps the seed, the plays and the faults, and refuses another plan', async (t) => {
   const file = join(t.testdir(), 'year.json')
-  const wanted = { rounds: 3, programs: PROGRAM_NAMES }
+  const wanted = { rounds: 3, programs: PROGRAM_NAMES, busy: 60 }
   const seeds = Array.from({ length: 5 }, () => readFigures(file, wanted).plan.seed)
   t.ok(new Set(seeds).size > 1, 'a new file gets a fresh seed')
   const plays = TURNS.slice(0, 2).map(played)
@@ -105,6 +117,7 @@ t.test('the file keeps the seed, the plays and the faults, and refuses another p
   t.strictSame(readFigures(file, wanted), { plan: PLAN, plays, faults: ['first', 'second'] })
   t.throws(() => readFigures(file, { ...wanted, seed: 8 }), /only with --seed 7/)
   t.throws(() => readFigures(file, { ...wanted, rounds: 1 }), /only with --rounds 3/)
+  t.throws(() => readFigures(file, { ...wanted, busy: 85 }), /only with --busy 60/)
   t.throws(() => readFigures(file, { ...wanted, cases: 'host' }), /only without --cases/)
   writeFigures(file, plays, { rounds: 3, setup: { seed: '1' } })
   t.throws(() => readFigures(file, wanted), /older model/)
@@ -139,13 +152,22 @@ t.test('a case that was drawn twice counts once', async (t) => {
   t.strictSame(tableOf(plays, ['rooms'])[1], ['crash', '12', '1.5'])
 })
 
+t.test('one crash of a front in three hits the holder of the virtual IP', async (t) => {
+  const plays = [
+    play(1, 'crash', { rooms: harm(6) }, 'front with the address'),
+    play(1, 'crash', {}, 'front without the address'),
+    play(1, 'crash', {}, 'host'),
+  ]
+  t.strictSame(tableOf(plays, ['rooms'])[1], ['crash', '12', '1.0'])
+})
+
 t.test('a planned event may fail only the published exceptions', async (t) => {
-  const all = { 'socket.io': harm(1, 1), streams: harm(1, 2), rooms: harm(1) }
+  const all = { 'socket.io': harm(1, 1), streams: harm(1, 2), rooms: harm(1, 1), tcp: harm(1) }
   const counts = (event: Play['event'], drawn = ''): number =>
     plannedFailuresOf(play(1, event, all, drawn)).length
   t.strictSame(
-    [counts('backup'), counts('reboot', 'monitor'), counts('reboot', 'primary'), counts('crash')],
-    [2, 1, 1, 0],
+    [counts('backup'), counts('reboot', 'monitor'), counts('secret'), counts('crash')],
+    [3, 1, 2, 0],
   )
 })
 
@@ -195,4 +217,41 @@ t.test('the busy share counts all cores, and only the time between two readings'
   }
   const before = [core(9_000, 0, 0), core(0, 0, 9_000)]
   t.equal(busyPercentBetween(before, [core(9_800, 200, 0), core(300, 0, 9_700)]), 65)
+})
+
+t.test('the rate keeps the cores a little busier than wanted, and is never below 1', async (t) => {
+  for (const slope of [3, 12, 40]) {
+    const busyAt = (rate: number) => Math.min(100, 30 + slope * rate ** 0.8)
+    const busy = busyAt(await findRate(85, async (rate) => busyAt(rate)))
+    t.ok(busy > 85 && busy <= 91, `${busy} %`)
+  }
+  t.equal(await findRate(60, async () => 90), 1)
+  await t.rejects(
+    findRate(60, async () => 50),
+    /no rate keeps the cores 60 % busy/,
+  )
+})
+
+t.test('the audit finds a due time that has run twice, and two clocks at once', async (t) => {
+  t.strictSame(faultsOfRecords(['a', 'b'], ['9', '9', '10']), [])
+  t.strictSame(faultsOfRecords(['a', 'b', 'a'], ['9', '10', '9', '10', '9']), [
+    'the due time a has run twice',
+    'the clock 9 ticks beside its successor',
+  ])
+  t.strictSame(faultsOfRecords([], []), ['the scheduled command has never run'])
+})
+
+t.test('the queue spares a consumer that has left, and repeats a job that came back', async (t) => {
+  const queue = new Queue()
+  const left = new AbortController()
+  const nothing = queue.take(left.signal)
+  left.abort()
+  queue.add('1')
+  const { signal } = new AbortController()
+  t.strictSame([await nothing, await queue.take(signal)], ['', '1'])
+  queue.giveBack('1')
+  let again: string | undefined
+  void queue.take(signal).then((job) => (again = job))
+  await until('the job comes again', () => again !== undefined)
+  t.equal(again, '1')
 })

@@ -2,10 +2,11 @@
 
 import { spreadOf, withSpread } from '../../../loadtest/rounds.ts'
 import {
-  cellOf,
   type Play,
   PROGRAM_NAMES,
+  type ProgramName,
   plannedFailuresOf,
+  playsTableOf,
   tableOf,
   titleOf,
   unplayedOf,
@@ -16,13 +17,18 @@ import { originsOf, type Published, Results } from './published.ts'
 /** `year.json`, which needs all columns, and a play of each row that counts. */
 export function wholeYear(folder: string): Published<Play> {
   const report = new Results<Play>(folder, 'year').reports.find(({ file }) => file === 'year.json')
-  const { programs, cases } = report?.setup ?? {}
-  const hasAll = programs === PROGRAM_NAMES.join() && cases === undefined
+  const { programs, cases, busy, rate, trial } = report?.setup ?? {}
+  // The figures of 0.9.0 have the rows and columns of its model.
+  if (report && (busy ?? rate) === undefined) return report
+  const hasAll = programs === PROGRAM_NAMES.join() && (cases ?? rate ?? trial) === undefined
   if (report && hasAll && unplayedOf(report.rows).length === 0) return report
   throw new Error(
     'docs/figures/year.json lacks rows or columns. Run: npm run bench -- year --json docs/figures/year.json',
   )
 }
+
+export const programsOf = ({ setup }: Published<Play>): ProgramName[] =>
+  setup!['programs']!.split(',') as ProgramName[]
 
 /** Several runs may have filled the file, so its last command says too little. */
 export function originOfYear(report: Published<Play>): string {
@@ -64,15 +70,11 @@ export function yearParts(folder: string): Record<string, string[]> {
   const drawn = report.rows
     .filter((play) => play.drawn !== '')
     .toSorted((a, b) => titleOf(a).localeCompare(titleOf(b)))
-    .map(({ isHealed, harm, ...play }) => [
-      `${titleOf(play)}${isHealed ? '' : ' (**does not heal**)'}`,
-      ...PROGRAM_NAMES.map((name) => (harm[name] ? cellOf(harm[name]) : '0')),
-    ])
   const failures = report.rows.flatMap(plannedFailuresOf).map((failure) => `- ${failure}`)
   return {
     planned: [failures.join('\n') || 'None.'],
-    year: [figuresTable(tableOf(report.rows)), originOfYear(report)],
+    year: [figuresTable(tableOf(report.rows, programsOf(report))), originOfYear(report)],
     store: storePart(folder),
-    drawn: [figuresTable([['event', ...PROGRAM_NAMES], ...drawn])],
+    drawn: [figuresTable(playsTableOf(drawn, programsOf(report)))],
   }
 }
