@@ -71,11 +71,11 @@ async function measure(sides: readonly Side[], seconds: number): Promise<Command
   return rows.map((row) => ({ ...row, percent: (100 * row.perSecond) / rows[1]!.perSecond }))
 }
 
-/** `pidsOf`: the processes of each proxy, and those of the relays. */
+/** `pidsOf`: the processes of each proxy and the relays, by machine. Those of machines without load do not count. */
 async function runCase(
   site: Site,
   pidsOf: Record<ProxyName | 'relays', readonly number[]>,
-  { title, path, fronts, connections, proxies }: CommandCase,
+  { title, path, fronts, relays, connections, proxies }: CommandCase,
   { rounds, seconds }: Options,
 ): Promise<Summary<CommandRow>[]> {
   progress(`copies ${title}`)
@@ -83,8 +83,8 @@ async function runCase(
   try {
     for (const proxy of proxies) {
       const loads: Load[] = []
-      const relayPids = proxy === 'Aries, command' ? pidsOf.relays : []
-      sides.push({ copies: title, proxy, pids: pidsOf[proxy], relayPids, loads })
+      const relayPids = proxy === 'Aries, command' ? relays.map((i) => pidsOf.relays[i]!) : []
+      sides.push({ copies: title, proxy, pids: pidsOf[proxy].slice(0, fronts), relayPids, loads })
       for (let i = 0; i < fronts; i++) {
         const [host, port] = [site.machines.address(i), PORTS[proxy]]
         await until(`${proxy} serves`, () => isOk(`${host}:${port}`, path))
@@ -107,7 +107,7 @@ async function run(options: Options): Promise<Outcome> {
   try {
     const site = await Site.open({ teardown, passing: () => true, comment: progress }, LAYOUT)
     const others = startOthers(site, await pushExpress(site), teardown)
-    const members = await site.status()
+    const members = (await site.status()).toSorted((a, b) => a.id.localeCompare(b.id))
     const pidsOf = {
       ...others,
       'Aries, command': members.flatMap(({ id, pid }) => (id.startsWith('f') ? pid : [])),

@@ -29,6 +29,8 @@ export interface CommandCase {
   /** So many machines get load, each on so many connections. */
   readonly fronts: number
   readonly connections: number
+  /** The machines whose relays pass requests on. */
+  readonly relays: readonly number[]
   /** The second is the yardstick. */
   readonly proxies: readonly ProxyName[]
 }
@@ -36,11 +38,12 @@ export interface CommandCase {
 const ONE_FRONT = {
   fronts: 1,
   connections: 64,
+  relays: [1],
   proxies: ['Aries, command', 'Aries, upstreams', 'nginx'],
 } as const
 
 export const CASES: readonly CommandCase[] = [
-  { ...ONE_FRONT, name: 'near', title: "on the front's machine", path: '/near/small' },
+  { ...ONE_FRONT, name: 'near', title: "on the front's machine", path: '/near/small', relays: [] },
   { ...ONE_FRONT, name: 'far', title: 'on another machine', path: '/far/small' },
   {
     ...ONE_FRONT,
@@ -61,6 +64,7 @@ export const CASES: readonly CommandCase[] = [
     path: '/all/small',
     fronts: 3,
     connections: 32,
+    relays: [0, 1, 2],
     proxies: ['Aries, command', 'nginx with TLS', 'nginx'],
   },
 ]
