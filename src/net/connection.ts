@@ -44,7 +44,7 @@ export interface FileData {
 
 /** A stream with methods that bypass its queues, such as a stream of a link. */
 export interface DirectStream extends Duplex {
-  /** A string is latin1. */
+  /** A string is latin1. A buffer may be lent. */
   send(data: string | Buffer): void
   /**
    * Sends a part of a file without reading it. Returns false, and does nothing, if that would have

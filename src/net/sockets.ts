@@ -111,14 +111,15 @@ function installDirectRead(socket: Read): void {
 
 /**
  * Passes data to `reader` instead of emitting `data` events. Returns false and changes nothing
- * unless it is a plain TCP socket without buffered input.
+ * unless the socket has no buffered input, and is plain or has a handler that `borrows`.
  */
 export function setReader(socket: Socket, reader: Reader): boolean {
   const read: Read = socket
   const values = socket as unknown as Record<symbol, unknown>
   if (KEYS === undefined) return false
   if (values[KEYS.buffer] !== BUFFER) {
-    if (Object.getPrototypeOf(socket) !== Socket.prototype) return false
+    const isPlain = Object.getPrototypeOf(socket) === Socket.prototype
+    if (!isPlain && !('encrypted' in socket && handlerOf(socket)?.borrows)) return false
     const { _handle: handle } = socket as InnerSocket
     if (handle?.useUserBuffer === undefined || socket.readableLength > 0) return false
     values[KEYS.buffer] = BUFFER
@@ -274,7 +275,10 @@ function isPlainSocket(stream: Duplex): stream is Socket {
  * connections. So every stream has one fixed set of listeners, which call the current handler.
  */
 export interface StreamHandler {
-  /** Whether `data` may get lent bytes: see `lend`. */
+  /**
+   * Whether `data` may get lent bytes: see `lend`. With TLS, it then also gets the rest of a read after a pause, because
+   * the records are not queued.
+   */
   readonly borrows?: boolean
   /** Returns `true` if it keeps nothing of the chunk: its memory may then be freed. */
   data(chunk: Buffer): unknown
@@ -395,6 +399,11 @@ export class Outbox {
   }
 
   #gather(piece: Buffer): boolean {
+    if (isDirect(this.#stream)) {
+      this.#flushText()
+      this.#stream.send(piece)
+      return true
+    }
     if (!(this.#stream instanceof Socket && 'encrypted' in this.#stream)) return false
     if (this.#block?.add(this.#text, piece) !== true) {
       if (this.#block) this.#flushText()

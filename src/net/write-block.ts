@@ -12,8 +12,8 @@ let count = 0
 const lost = new FinalizationRegistry(() => count--)
 
 /**
- * A reused buffer that gathers one write to a TLS socket, for which Node would allocate a new one. Only the socket sees
- * it, and it is reused when the socket has reported that the write succeeded.
+ * A reused buffer that gathers lent bytes until they are sent. With a new buffer for each piece, large bodies cause one full
+ * garbage collection after the other. Only the connection sees it, and frees it when the system has taken the data.
  */
 export class WriteBlock {
   readonly #memory: Buffer
@@ -43,13 +43,21 @@ export class WriteBlock {
     return true
   }
 
+  /** Like `add`. Returns the copy, which is valid until `free`. */
+  keep(chunk: Buffer): Buffer | undefined {
+    const start = this.#bytes
+    return this.add('', chunk) ? this.#memory.subarray(start, this.#bytes) : undefined
+  }
+
   /** The block must not be used afterwards. */
   writeTo(socket: TLSSocket): void {
-    const bytes = this.#memory.subarray(0, this.#bytes)
-    socket.write(bytes, (error) => {
-      if (error || socket.destroyed) return
-      poison(bytes)
-      free.push(this.#memory)
+    socket.write(this.#memory.subarray(0, this.#bytes), (error) => {
+      if (!error && !socket.destroyed) this.free()
     })
+  }
+
+  free(): void {
+    poison(this.#memory.subarray(0, this.#bytes))
+    free.push(this.#memory)
   }
 }

@@ -1,7 +1,7 @@
 import { AsyncResource } from 'node:async_hooks'
 import { Socket } from 'node:net'
 import { Duplex } from 'node:stream'
-import { lend, owned } from '../../base/lent-bytes.ts'
+import { isLent, lend, owned } from '../../base/lent-bytes.ts'
 import {
   type Connection,
   type DirectStream,
@@ -11,6 +11,7 @@ import {
 } from '../connection.ts'
 import { mayLend } from '../sockets.ts'
 import { withCachedTime } from '../time.ts'
+import { WriteBlock } from '../write-block.ts'
 import {
   type Data,
   EAGAIN,
@@ -78,6 +79,8 @@ export class RingConnection extends Duplex implements Connection, DirectStream, 
   #unsent: (Data | FileData)[] = []
   /** How many of them are files. */
   #files = 0
+  /** They hold the pieces that were lent. `untilBytes`: `#enqueuedBytes` after the last piece of the block. */
+  #blocks: { readonly block: WriteBlock; untilBytes: number }[] | undefined
   /** Accepted bytes of the first piece. */
   #start = 0
   #unsentBytes = 0
@@ -258,8 +261,30 @@ export class RingConnection extends Duplex implements Connection, DirectStream, 
 
   send(data: string | Buffer): void {
     if (this.destroyed) return
-    if (this.writableLength > 0) this.write(data, 'latin1')
-    else this.#enqueue(data)
+    const isText = typeof data === 'string'
+    if (this.writableLength > 0) this.write(isText ? data : owned(data), 'latin1')
+    else this.#enqueue(!isText && isLent(data) ? this.#keep(data) : data)
+  }
+
+  #keep(lent: Buffer): Buffer {
+    if (this.#writeError !== undefined) return lent
+    this.#blocks ??= []
+    let kept = this.#blocks.at(-1)?.block.keep(lent)
+    if (kept === undefined) {
+      const block = WriteBlock.take()
+      if (block === undefined) return owned(lent)
+      this.#blocks.push({ block, untilBytes: 0 })
+      kept = block.keep(lent)!
+    }
+    this.#blocks.at(-1)!.untilBytes = this.#enqueuedBytes + lent.length
+    return kept
+  }
+
+  #freeBlocks(): void {
+    const blocks = this.#blocks
+    if (blocks === undefined) return
+    const sentBytes = this.#enqueuedBytes - this.#unsentBytes
+    while (blocks.length > 0 && blocks[0]!.untilBytes <= sentBytes) blocks.shift()!.block.free()
   }
 
   sendFile(data: FileData): boolean {
@@ -353,6 +378,7 @@ export class RingConnection extends Duplex implements Connection, DirectStream, 
       this.#start -= sent.length
       if (this.#files > 0 && isFile(sent)) this.#fileDone(sent)
     }
+    this.#freeBlocks()
     if (bytes > 0) this.#timer?.refresh()
     if (this.#isFull && this.#file >= 0) {
       this.#isPolling = true
@@ -384,6 +410,7 @@ export class RingConnection extends Duplex implements Connection, DirectStream, 
     this.#unsent = []
     this.#start = 0
     this.#unsentBytes = 0
+    this.#freeBlocks()
   }
 
   #resumeWriters(): void {

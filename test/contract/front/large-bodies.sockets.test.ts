@@ -1,15 +1,15 @@
 /** Large responses share reused buffers. Each buffer is overwritten after its use, and every byte is checked. */
 import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
-import { get } from 'node:http'
+import { get, type RequestListener } from 'node:http'
 import { connect } from 'node:http2'
-import { get as getTls } from 'node:https'
+import { createServer as createHttps, get as getTls } from 'node:https'
 import type { Readable } from 'node:stream'
 import { createGunzip } from 'node:zlib'
 import t from 'tap'
 import { startFront } from '../../helpers/front.ts'
-import { serve } from '../../helpers/servers.ts'
-import { pairFiles } from '../../helpers/tls.ts'
+import { listen, serve } from '../../helpers/servers.ts'
+import { pair, pairFiles } from '../../helpers/tls.ts'
 
 /** More than the buffers of two sockets hold. */
 const STALLED_BYTES = 12_000_000
@@ -17,7 +17,7 @@ const SOURCE = randomBytes(STALLED_BYTES + 100)
 const SIZES = [4_096, 4_097, 16_384, 65_536, 70_000, 139_264, 600_000]
 const TRUSTING = { rejectUnauthorized: false }
 
-const upstream = await serve(t, (request, response) => {
+const respond: RequestListener = (request, response) => {
   const [, framing, from, bytes] = request.url!.split('/')
   const body = SOURCE.subarray(Number(from), Number(from) + Number(bytes))
   response.setHeader('content-type', 'text/plain')
@@ -26,6 +26,10 @@ const upstream = await serve(t, (request, response) => {
   response.write(body.subarray(0, 100))
   response.write(body.subarray(100, 9_000))
   response.end(body.subarray(9_000))
+}
+const upstream = await serve(t, respond)
+const secure = await listen(t, createHttps({ ...pair('any'), keepAliveTimeout: 0 }, respond), {
+  scheme: 'https',
 })
 const front = await startFront(
   t,
@@ -37,6 +41,7 @@ const front = await startFront(
     ],
     routes: [
       { path: '/gzip/*', upstreams: [upstream.url], compress: {} },
+      { path: '/tls/*', upstreams: [{ url: secure.url, tls: { verify: false } }] },
       { path: '/*', upstreams: [upstream.url] },
     ],
   },
@@ -65,7 +70,8 @@ for (const [i, scheme] of ['http', 'https'].entries()) {
           return session ? (request as Readable) : response
         }
         const stalled = await open(`/length/99/${STALLED_BYTES}`)
-        for (const framing of ['length', 'chunked', 'gzip']) {
+        const stalledTls = await open(`/tls/98/${STALLED_BYTES}`)
+        for (const framing of ['length', 'chunked', 'gzip', 'tls']) {
           const aborted = await open(`/chunked/50/${STALLED_BYTES}`)
           aborted.on('error', () => {}).once('data', () => aborted.destroy())
           const results = SIZES.map(async (bytes, from) => {
@@ -79,6 +85,7 @@ for (const [i, scheme] of ['http', 'https'].entries()) {
           )
         }
         t.ok(await isWhole(stalled, 99, STALLED_BYTES), 'the client that had stalled')
+        t.ok(await isWhole(stalledTls, 98, STALLED_BYTES), 'that of the upstream with TLS')
       },
     )
   }

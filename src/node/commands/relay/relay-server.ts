@@ -14,13 +14,13 @@ import type { Tokens } from '../../../base/keys.ts'
 import { type ListenPlace, listenWithin } from '../../../base/listen.ts'
 import { parseClientHello } from '../../../front/listeners/client-hello.ts'
 import { readFirst } from '../../../front/listeners/first-bytes.ts'
-import { keepAlive } from '../../../net/keep-alive.ts'
 import { TlsAcceptor } from '../../../net/member-tls.ts'
-import { belowTls, reset } from '../../../net/reset.ts'
-import { ReadAfterErrorSocket } from '../../../net/sockets.ts'
+import { nodeTransport } from '../../../net/node-transport.ts'
+import { belowTls } from '../../../net/reset.ts'
 import { HEADER, LINK_PROTOCOL } from '../../../wire/headers.ts'
 import { Fields } from '../../../wire/http1/fields.ts'
 import { MuxLink } from '../../../wire/link.ts'
+import { pass } from './relayed-connection.ts'
 import { type FindCopy, RelayedStream } from './relayed-stream.ts'
 
 const HELLO_LIMITS = {
@@ -31,8 +31,6 @@ const HELLO_LIMITS = {
 }
 /** Of the connections that have not shown the key yet, the oldest makes room for a new one. */
 const STRANGERS_MAX = 4_096
-/** How long a side may still send when the other side has ended, or has broken off. */
-const LINGER_MS = { ended: 5_000, broken: 250 }
 
 export class RelayServer {
   readonly #tokens: Tokens
@@ -106,7 +104,7 @@ export class RelayServer {
       front.destroy()
       return
     }
-    const copy = new ReadAfterErrorSocket({ allowHalfOpen: true }).setNoDelay().connect(address)
+    const copy = nodeTransport.connect(address)
     const abandon = (): void => {
       front.destroy()
       copy.destroy()
@@ -135,29 +133,6 @@ function upgradeIn(bytes: Buffer): { token: string | undefined; used: number } |
 function nameIn(bytes: Buffer): { name: string; used: 0 } | undefined {
   const hello = parseClientHello(bytes)
   return hello && { name: hello.serverName ?? '', used: 0 }
-}
-
-function pass(from: Socket, to: Socket): void {
-  keepAlive(from)
-  from.on('error', ignore).once('close', () => closeWith(to, from))
-  from.pipe(to)
-}
-
-/**
- * A connection that breaks resets the other side, which must not take a part of the data for all of it. That side gets a
- * moment to read first, because a front whose upload fails would lose the response that refuses the upload.
- */
-function closeWith(socket: Socket, closed: Socket): void {
-  if (socket.destroyed) return
-  socket.unpipe(closed).resume()
-  const linger = (ms: number, end: () => void): void => {
-    const timer = setTimeout(end, ms)
-    socket.once('close', () => clearTimeout(timer))
-  }
-  const lingerAfterEnd = (): void => linger(LINGER_MS.ended, () => socket.destroy())
-  if (!closed.readableEnded) linger(LINGER_MS.broken, () => reset(socket))
-  else if (socket.writableFinished) lingerAfterEnd()
-  else socket.once('finish', lingerAfterEnd)
 }
 
 function ignore(): void {}
