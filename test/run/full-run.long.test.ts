@@ -153,6 +153,15 @@ t.test('a failure runs first, and stays on record after a pass', async (t) => {
   t.match(readFileSync(failure.log, 'utf8'), 'not ok 1 - the sum is right')
 })
 
+t.test('the record has the error of a file that throws before its first test', async (t) => {
+  const project = projectOf(t, {
+    'test/a.test.ts': "import 'tap'\nthrow new Error('the cluster has not started')",
+  })
+  t.match(await project.run(), { code: 1, stderr: 'the cluster has not started' })
+  const failure = JSON.parse((await project.run('--failures', '--json')).stdout)
+  t.match(readFileSync(failure.log, 'utf8'), 'Error: the cluster has not started')
+})
+
 t.test('a skipped test, a silent file and a crash after the last test are no passes', async (t) => {
   const project = projectOf(t, {
     'test/skips.test.ts': "console.log('ok 1\\nok 2 # SKIP needs root\\n1..2')",

@@ -4,6 +4,9 @@
  * Programs run in plain Node processes. Tap's own runner adds hooks for coverage and mocks to every module of every
  * process and thread. They cost half a second of CPU in the smallest file, and half of the time of a large one.
  */
+import { randomUUID } from 'node:crypto'
+import { closeSync, openSync, readFileSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import t, { type Base } from 'tap'
 import { fillCores } from '../fill-cores.ts'
@@ -82,13 +85,17 @@ export class Runner {
     if (this.#options.mayStart?.(units) === false) return
     const began = new Date()
     for (const unit of units) this.running.set(unit, began)
-    const { subtest, ended } = startSubtest(units)
+    using stderr = new Capture()
+    const { subtest, ended } = startSubtest(units, stderr.fd)
     const resultOf = watch(
       subtest,
       units.map(({ name }) => name),
     )
     await ended
-    for (const unit of units) this.#record(unit, resultOf(unit.name), subtest.output)
+    // A file that throws before its first test says why only there.
+    const errors = stderr.read()
+    process.stderr.write(errors)
+    for (const unit of units) this.#record(unit, resultOf(unit.name), subtest.output + errors)
   }
 
   #record(unit: Unit, { seconds, ...result }: Result, output = ''): void {
@@ -109,14 +116,39 @@ export class Runner {
   }
 }
 
-function startSubtest(units: readonly Unit[]): { subtest: Base; ended: Promise<unknown> } {
+/** A file without a name. A pipe would keep the unit from ending while a process that it has left behind runs. */
+class Capture {
+  readonly fd: number
+  readonly #reading: number
+
+  constructor() {
+    const path = join(tmpdir(), `aries-stderr-${randomUUID()}`)
+    this.fd = openSync(path, 'ax')
+    this.#reading = openSync(path, 'r')
+    rmSync(path)
+  }
+
+  read(): string {
+    return readFileSync(this.#reading, 'utf8')
+  }
+
+  [Symbol.dispose](): void {
+    closeSync(this.fd)
+    closeSync(this.#reading)
+  }
+}
+
+function startSubtest(
+  units: readonly Unit[],
+  stderr: number,
+): { subtest: Base; ended: Promise<unknown> } {
   const [unit] = units as [Unit]
   // A program reports by itself where it hangs, so it gets a moment more.
   const options = { buffered: true, timeout: (unit.timeoutS + 10) * 1_000, at: null, stack: '' }
   const ended =
     'run' in unit
       ? t.test(unit.name, options, async (t) => unit.run(t))
-      : spawn(units as Program[], options)
+      : spawn(units as Program[], { ...options, stdio: [0, 'pipe', stderr] })
   if (ended.subtest === null) throw new Error(`tap has ended, and cannot start ${unit.name}`)
   return { subtest: ended.subtest, ended }
 }
