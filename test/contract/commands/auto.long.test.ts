@@ -15,7 +15,8 @@ import { setTimeout as sleep } from 'node:timers/promises'
 const [, , kind] = process.argv
 if (kind === 'fixed') await new Promise((resolve) => createServer().listen(${fixedPort}, '127.0.0.1', resolve))
 let last = Promise.resolve()
-createServer((_, response) => {
+// A stall of the machine would let it close a connection as idle while a POST is on its way.
+createServer({ keepAliveTimeout: 0 }, (_, response) => {
   const answer = () => response.end('${version}')
   if (kind === 'async') return setTimeout(answer, 4000)
   if (kind === 'queues') return (last = last.then(() => sleep(50)).then(answer))
@@ -37,6 +38,7 @@ const shop = await Shop.open(t)
 shop.fleet.write({ 'server.js': serverOf('v1', shop.spare) })
 shop.configure({
   routes,
+  balance: { queueTimeoutMs: '1m' },
   backends: { ...backends, fixed: { ...backends.fixed, lifecycle: 'stop-first' } },
 })
 await shop.fleet.push()
