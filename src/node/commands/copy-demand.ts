@@ -119,6 +119,11 @@ export class CopyDemand {
     this.waitingMs = 0
   }
 
+  /** The program may have become slower for good, so its next answers show how fast it can be. */
+  forgetSpeed(): void {
+    this.#fastestMs = this.#bestMeanMs = Number.POSITIVE_INFINITY
+  }
+
   waitsIn(period: Period, copies: number): boolean {
     // Where nothing was answered, the requests have taken the whole period.
     const { inFlight, meanMs = period.ms, cpu } = period

@@ -225,7 +225,8 @@ export class CopyScaler {
     if (!isWaiting && !after.isSwamped) this.#unswamped = undefined
     if (!helps) {
       this.demand.isBlind = false
-      this.#pause(few.period.perSecond)
+      const pauseMs = this.#pause(few.period.perSecond)
+      if (isMore && pauseMs === PAUSE_MS.max) this.demand.forgetSpeed()
       this.#copyPerSecond ??= copyPerSecond
       this.#isStepSmall = true
       this.#set(Math.min(few.copies, this.#unswamped ?? few.copies), 'no help')
@@ -245,11 +246,12 @@ export class CopyScaler {
     if (wantsMore) this.#tryMore(after, facts)
   }
 
-  /** `perSecond`: the answers that the copies had no help with. */
-  #pause(perSecond: number): void {
+  /** `perSecond`: the answers that the copies had no help with. Returns the length of the pause. */
+  #pause(perSecond: number): number {
     const tries = this.#failed?.tries ?? 0
-    const untilMs = this.#nowMs + Math.min(PAUSE_MS.max, PAUSE_MS.first * 3 ** tries)
-    this.#failed = { tries: tries + 1, untilMs, perSecond }
+    const pauseMs = Math.min(PAUSE_MS.max, PAUSE_MS.first * 3 ** tries)
+    this.#failed = { tries: tries + 1, untilMs: this.#nowMs + pauseMs, perSecond }
+    return pauseMs
   }
 
   #set(copies: number, reason: ScaleReason | undefined): void {

@@ -114,6 +114,17 @@ always(
 )
 
 always(
+  'the tries end for an asynchronous server that has become slower for good',
+  (draw) => ({
+    program: { width: ANY, waitMs: draw(100, 300), spread: draw(0.02, 0.2) },
+    slowness: from(60, 1, draw(3, 6)),
+    clients: () => 10,
+    seconds: 3_000,
+  }),
+  ({ copies }) => ({ 'it has one copy': copies.slice(1_200).every((n) => n === 1) }),
+)
+
+always(
   'a server with several workers gets copies by their number',
   (draw) => {
     const width = Math.round(draw(2, 6))

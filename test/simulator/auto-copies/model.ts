@@ -41,6 +41,8 @@ export interface Scene {
   readonly patienceMs?: number
   /** The queries that the database serves at once. */
   readonly queries?: (second: number) => number
+  /** The factor by which all work takes longer. */
+  readonly slowness?: (second: number) => number
   readonly nodes?: number
   readonly cores?: number
   readonly memoryBytes?: (second: number) => number
@@ -190,7 +192,7 @@ export function run(scene: Scene, seed: number): Run {
     const best = ready.filter(({ work }) => work.open === least)
     const copy = best[Math.floor(random.next() * best.length)]!
     const sentMs = clock.nowMs()
-    const factor = logNormal(random, program.spread ?? 0.02)
+    const factor = logNormal(random, program.spread ?? 0.02) * (scene.slowness?.(second()) ?? 1)
     const { cpuMs = 0, waitMs = 0, queryMs = 0, coldMs = 0 } = program
     let isOver = false
     const end = (isAnswered: boolean): void => {
