@@ -28,6 +28,9 @@ class TestNode {
   memoryBytesMax = 8_000 * MIB
   usedCores = 0
   starts = 0
+  /** The responses that each copy has been sending for long, and those that were cut. */
+  downloads = 0
+  cut = 0
   readonly #folder: string
   #version = 0
   #generation = 1
@@ -62,7 +65,9 @@ class TestNode {
         clock,
         log,
         onTurns: nothing,
-        onCut: nothing,
+        onCut: (count) => {
+          this.cut += count
+        },
       },
       { node: 'n1', isDev: false, config: () => this.config, standing: () => this.standing },
     )
@@ -117,7 +122,8 @@ class TestNode {
         fastestMs,
         copyFastestMs: fastestMs,
       }
-      const work = this.running.keys().map((id) => [id, { running: 0, long: 0, turns: noTurns() }])
+      const each = { running: this.downloads, long: this.downloads, turns: noTurns() }
+      const work = this.running.keys().map((id) => [id, each])
       const list = await this.copies.answer({
         front: 'f1',
         seen: this.#version,
@@ -186,6 +192,23 @@ await t.test('copies leave the memory for a push', async (t) => {
   await node.pass(30)
   t.equal(node.ready, 2)
 })
+
+for (const [name, hurry] of [
+  ['a push', (node: TestNode) => node.beginDeploy().accept()],
+  ['a lack of memory', (node: TestNode) => (node.memoryBytesMax = 150 * MIB)],
+] as const)
+  await t.test(`an idle copy finishes a download of any length, until ${name}`, async (t) => {
+    const node = new TestNode(t)
+    await node.load(2)
+    node.downloads = 1
+    await node.load(1, 1_000)
+    t.same([node.ready, node.running.size, node.cut], [1, 2, 0])
+    hurry(node)
+    await node.pass(FINISH_TIMEOUT_MS / 1_000 - 10)
+    t.equal(node.cut, 0, 'its time begins then')
+    await node.pass(20)
+    t.equal(node.running.size, 1)
+  })
 
 await t.test('the copy that serves stays when the others no longer start', async (t) => {
   const node = new TestNode(t)

@@ -7,7 +7,7 @@ import { systemText } from '../../base/system-files.ts'
 import type { Clock } from '../../base/world.ts'
 import { COPIES_MAX } from '../../config/schema/command.ts'
 import { USHER } from '../../placement/limits.ts'
-import { type MemoryUse, roomBelow } from '../../placement/memory-limits.ts'
+import { isAbove, type MemoryUse, roomBelow } from '../../placement/memory-limits.ts'
 import type { knock } from '../../programs/knocking.ts'
 import type { Traffic } from '../../wire/traffic.ts'
 import type { CommandCode } from './command-code.ts'
@@ -92,6 +92,14 @@ export class AutoCopies {
     const waitingMs = this.#fixed.get(code)?.waitingMs ?? 0
     const { cores = 0, cpu = 0 } = this.#deps.machine() ?? {}
     return waitingMs >= FULL_MS && cores - cpu >= 0.5
+  }
+
+  /** Whether the copies that its scaler gives up may take any time for their responses, because nothing needs their memory. */
+  isPatient({ name }: CommandCode): boolean {
+    const scaler = this.#scaled.get(name)?.scaler
+    const machine = this.#deps.machine()
+    if (!scaler || !machine) return false
+    return scaler.reason !== 'memory' && !isAbove(USHER.above, machine)
   }
 
   /** `ms` have passed. */

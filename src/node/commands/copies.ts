@@ -479,6 +479,8 @@ export class Copies {
     const followsUncounted = code.among(this.accepted.codes)?.isCounted === false
     for (const seat of code.seats) {
       const { copy } = seat
+      // A change of the number must cut no download, so its time begins with a push, a stop or a lack of memory.
+      if (copy && isWanted && this.#deps.auto?.isPatient(code)) copy.unwantedMs = undefined
       if (!isWanted || !seat.isWanted) this.#close(code, seat)
       else if (copy) copy.unwantedMs = copy.closedMs = copy.countedFrom = undefined
       else if (seat.isDue && !this.#hasPredecessor(code))
