@@ -128,7 +128,8 @@ export class CopyDemand {
     // Where nothing was answered, the requests have taken the whole period.
     const { inFlight, meanMs = period.ms, cpu } = period
     if (inFlight <= copies) return false
-    if (this.isBlind && period.answers > 0) return true
+    // The rate of slow answers goes on rising for long after a start, which a try would take for its gain.
+    if (this.isBlind && meanMs < PERIOD.ms && !period.isSwamped) return true
     if (cpu >= ONE_CORE.from * copies && cpu <= ONE_CORE.to * copies) return true
     const { ms, ofBest, ofMean } = WAIT_MIN
     const leastMs = Math.max(ms, ofBest * Math.min(meanMs, this.#bestMeanMs), ofMean * meanMs)

@@ -114,6 +114,16 @@ always(
 )
 
 always(
+  'answers of many seconds that begin to arrive add no copy',
+  (draw) => ({
+    program: { width: ANY, waitMs: draw(5_000, 30_000), spread: draw(0.02, 0.5) },
+    perSecond: () => 5,
+    seconds: 100,
+  }),
+  (result) => ({ 'it has one copy': most(result) === 1 }),
+)
+
+always(
   'the tries end for an asynchronous server that has become slower for good',
   (draw) => ({
     program: { width: ANY, waitMs: draw(100, 300), spread: draw(0.02, 0.2) },
