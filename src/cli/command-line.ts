@@ -4,6 +4,7 @@ import { AriesError, toAriesError } from '../base/errors.ts'
 import { cleanOwnVariables } from '../config/environment.ts'
 import { findConfig } from '../config/find.ts'
 import { serviceUserOf, useServiceConfig } from '../config/service.ts'
+import type { Meanwhile } from './admin/tunnel.ts'
 import { useCloudflarePlatform } from './members/platform.ts'
 import { buildProgram } from './program.ts'
 import { type ConfigOptions, mapFileOf } from './terminal/options.ts'
@@ -42,7 +43,14 @@ async function commandLine(args: readonly string[]): Promise<number> {
       if (dev !== undefined) command.setOptionValueWithSource('admin', dev, 'cli')
     }
     if (command.getOptionValueSource('admin') !== 'default') return
-    const admin = await adminOfProject(command.opts<ConfigOptions>())
+    const packEarly = async () => {
+      const prepared = await (await import('./deploy/push.ts')).prepareEarly(command.opts())
+      command.setOptionValue('prepared', prepared)
+    }
+    const admin = await adminOfProject(
+      command.opts<ConfigOptions>(),
+      command.name() === 'push' ? packEarly : undefined,
+    )
     if (admin !== undefined) command.setOptionValue('admin', admin)
   })
   for (const command of withSubcommands(program)) command.exitOverride()
@@ -78,7 +86,10 @@ function mayUseService(command: Command): boolean {
 }
 
 /** Admin address of the project's cluster, through SSH if its files say so. Undefined without a configuration. */
-async function adminOfProject(options: ConfigOptions): Promise<string | undefined> {
+async function adminOfProject(
+  options: ConfigOptions,
+  meanwhile?: Meanwhile,
+): Promise<string | undefined> {
   const named = options.config || process.env['ARIES_CONFIG']
   const configFile = named ? resolve(named) : findConfig(process.cwd())
   if (configFile === undefined) return undefined
@@ -91,7 +102,7 @@ async function adminOfProject(options: ConfigOptions): Promise<string | undefine
   const destinations = await sshDestinationsOf(configFile).catch(unknown)
   // A machine may have the whole configuration of the project, and needs no SSH to reach itself.
   if (destinations.length > 0 && serviceUserOf(configFile) === undefined)
-    return (await import('./admin/tunnel.ts')).useSsh(destinations)
+    return (await import('./admin/tunnel.ts')).useSsh(destinations, meanwhile)
   return firstAnswering(await adminsOf({ configFile, ...mapFileOf(options) }).catch(unknown))
 }
 

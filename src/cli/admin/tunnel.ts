@@ -30,9 +30,15 @@ interface Connection {
   streams: number
 }
 
+/** Runs at most once, after the login and while the other end starts. It may block, and must not reject. */
+export type Meanwhile = () => Promise<unknown>
+
 /** Sends all later requests of this process through SSH. Resolves with the admin address to ask. Throws `ARIES_E_SSH`. */
-export async function useSsh(destinations: readonly string[]): Promise<string> {
-  const tunnel = new Tunnel(destinations, await connectToAny(destinations))
+export async function useSsh(
+  destinations: readonly string[],
+  meanwhile?: Meanwhile,
+): Promise<string> {
+  const tunnel = new Tunnel(destinations, await connectToAny(destinations, meanwhile))
   useTunnel(tunnel)
   return tunnel.admin
 }
@@ -104,13 +110,18 @@ class Tunnel implements AdminTunnel {
 }
 
 /** Machines are asked side by side, so ssh may ask the user nothing until all have failed. */
-async function connectToAny(destinations: readonly string[]): Promise<Connection> {
+async function connectToAny(
+  destinations: readonly string[],
+  meanwhile?: Meanwhile,
+): Promise<Connection> {
   const isOne = destinations.length === 1
   const aborts = destinations.map(() => new AbortController())
   let turn: Promise<unknown> = Promise.resolve()
   const attempts = destinations.map((destination, i) => {
     const { signal } = aborts[i]!
-    const attempt = turn.then(() => connectTo(destination, !isOne, signal))
+    const attempt = turn.then(() =>
+      connectTo(destination, !isOne, signal, i === 0 ? meanwhile : undefined),
+    )
     const failure = attempt.then(() => new Promise(() => {})).catch(() => {})
     turn = turn.then(() => Promise.race([failure, sleep(NEXT_MACHINE_MS, 0, { ref: false })]))
     return attempt.then((connection) => ({ connection, i }))
@@ -140,10 +151,18 @@ async function connectTo(
   destination: string,
   isBatch: boolean,
   signal?: AbortSignal,
+  meanwhile?: Meanwhile,
 ): Promise<Connection> {
   signal?.throwIfAborted()
   const ssh = await Ssh.to(destination)
   const remote = await ssh.start(['aries', 'tunnel'], { as: SERVICE_USER, isBatch, signal })
+  const beganMs = performance.now()
+  await meanwhile?.()
+  // The other end gives up when it hears nothing for a minute.
+  if (performance.now() - beganMs > GREETING_MS) {
+    remote.kill()
+    return connectTo(destination, isBatch, signal)
+  }
   const socket = socketOf(remote.stdout, remote.stdin)
   const session = connect('http://tunnel', { ...SESSION_OPTIONS, createConnection: () => socket })
   fitWindow(session, socket)

@@ -52,14 +52,22 @@ async function buildCommandOf(configFile: string): Promise<BuildCommand | undefi
 
 /** Runs `push.build`, and then the build command of a project file. Throws if one fails. */
 export async function buildForPush(configFile: string): Promise<void> {
+  for (const buildOf of [pushBuildOf, buildCommandOf]) {
+    const build = await buildOf(configFile)
+    if (build) await mustBuild(build)
+  }
+}
+
+export async function buildsForPush(configFile: string): Promise<boolean> {
+  return ((await pushBuildOf(configFile)) ?? (await buildCommandOf(configFile))) !== undefined
+}
+
+async function pushBuildOf(configFile: string): Promise<Build | undefined> {
   const document = await ConfigDocument.read(configFile, undefined, new Problems(configFile), [
     'push',
   ])
   const command: unknown = Object(document?.setting('push')).build
-  const folder = projectFolderOf(configFile)
-  if (typeof command === 'string') await mustBuild({ command, folder })
-  const build = await buildCommandOf(configFile)
-  if (build) await mustBuild(build)
+  return typeof command === 'string' ? { command, folder: projectFolderOf(configFile) } : undefined
 }
 
 export async function mustBuild(build: Build, signal?: AbortSignal): Promise<void> {

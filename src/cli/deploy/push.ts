@@ -12,7 +12,7 @@ import { confirm } from '../terminal/confirm.ts'
 import { type ConfigOptions, configFileOf, type FinishOptions } from '../terminal/options.ts'
 import { EXIT, ignoreClosedOutput, print, printJson, remark } from '../terminal/output.ts'
 import { onStopSignals } from '../terminal/signals.ts'
-import { buildForPush } from './build-project.ts'
+import { buildForPush, buildsForPush } from './build-project.ts'
 
 export interface Options extends FinishOptions, ConfigOptions {
   readonly yes?: boolean
@@ -22,6 +22,8 @@ export interface Options extends FinishOptions, ConfigOptions {
   readonly listKept?: boolean
   readonly skipBefore?: boolean
   readonly rerunBefore?: boolean
+  /** See `prepareEarly`. */
+  readonly prepared?: Awaited<ReturnType<Commands['prepare']>> | undefined
 }
 
 type Commands = Awaited<ReturnType<typeof commands>>
@@ -34,18 +36,36 @@ const EXIT_MS = 500
 
 const commands = async () => (await releasesCode()).commands()
 
+/**
+ * Lists the files of the project before its cluster has answered. Undefined: `push` does that later, because it has to
+ * build first, to get the keys from a member, or to report an error.
+ */
+export async function prepareEarly(options: Options): Promise<Options['prepared']> {
+  try {
+    const configFile = configFileOf(options)
+    const { certificate } = await localKeys(options.config)()
+    if (options.dryRun || certificate || (await buildsForPush(configFile))) return undefined
+    return await (await commands()).prepare(configFile, (await accessOf(options)).keys)
+  } catch {
+    return undefined
+  }
+}
+
 export async function push(options: Options): Promise<number> {
   const configFile = configFileOf(options)
   // Outside a project, commands take the configuration of the service, which must not be pushed by mistake.
   if (serviceUserOf(configFile) !== undefined && process.cwd() !== dirname(configFile))
     throw new AriesError('ARIES_E_USAGE', 'run `aries push` in the folder of the project')
-  await buildForPush(configFile)
+  if (!options.prepared) await buildForPush(configFile)
   const code = await commands()
   const { trial: trialMs, skipBefore, rerunBefore } = options
   const beforeMode = skipBefore ? 'skip' : rerunBefore ? 'rerun' : 'run'
   const order = { configFile, trialMs, beforeMode, ...changeOptionsOf(options) } as const
   if (options.dryRun) return show(await code.dryRun(order, await accessOf(options)), options)
-  return change(options, (access, tools) => code.push(order, access, tools))
+  return change(options, async (access, tools) => {
+    const prepared = options.prepared ?? (await code.prepare(configFile, access.keys))
+    return code.push(prepared, order, access, tools)
+  })
 }
 
 export async function rollback(name: string | undefined, options: Options): Promise<number> {

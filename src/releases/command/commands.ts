@@ -12,8 +12,8 @@ import { runCheck } from './check-process.ts'
 import { Cluster, type Command } from './cluster.ts'
 import { commitOf } from './git.ts'
 import { unlistedText } from './ignored-files.ts'
-import { pack } from './pack.ts'
-import { readProjectSettings } from './project-settings.ts'
+import { type Packed, pack } from './pack.ts'
+import { type ProjectSettings, readProjectSettings } from './project-settings.ts'
 import {
   commandText,
   historyText,
@@ -75,18 +75,29 @@ export async function dryRun(
   }
 }
 
-export async function push(
-  { configFile, trialMs, beforeMode: mode, ...options }: PushOptions,
-  access: Access,
-  tools: Tools,
-): Promise<Output> {
+interface Prepared {
+  readonly settings: ProjectSettings
+  readonly packed: Packed
+}
+
+/** The part of a push that needs no cluster. */
+export async function prepare(configFile: string, keys: readonly string[]): Promise<Prepared> {
   const settings = await readProjectSettings(configFile)
   // The command often runs on a machine of the cluster.
   lowerPriority()
-  const packed = pack(settings, access.keys)
+  const packed = pack(settings, keys)
   const unlisted = unlistedText(settings, packed)
   if (unlisted !== undefined) refuse(unlisted)
-  const output = await change({ kind: 'push', ...options }, access, tools, () => {
+  return { settings, packed }
+}
+
+export async function push(
+  { settings, packed }: Prepared,
+  { trialMs, beforeMode: mode, isForced, listsKept }: PushOptions,
+  access: Access,
+  tools: Tools,
+): Promise<Output> {
+  const output = await change({ kind: 'push', isForced, listsKept }, access, tools, () => {
     for (const line of [sizeText(packed), ...leftOutLines(packed)]) tools.remark(line)
     const commit = commitOf(packed.folder)
     const { before, check, folder: cwd } = settings

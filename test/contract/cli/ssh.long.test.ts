@@ -146,10 +146,12 @@ ${more}`,
     configure(
       'a',
       `listeners: [{ http: "127.0.0.1:${web}" }]
-admin: { monitoring: { from: [127.0.0.2], portOffset: ${offset} } }`,
+admin: { monitoring: { from: [127.0.0.2], portOffset: ${offset} } }
+push: { build: cp two.js hello.js }`,
     )
-    fleet.write({ 'hello.js': hello('two') })
+    fleet.write({ 'two.js': hello('two') })
     t.match(await aries('push', '--trial', '0'), { code: 0 })
+    t.equal(await get(web, '/hello'), 'two', 'the files are listed after the build')
     const statusOf = (path: string, localAddress = '127.0.0.2') =>
       new Promise((resolve) => {
         httpGet({ host: '127.0.0.1', port: monitor, path, localAddress }, (response) =>
