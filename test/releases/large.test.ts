@@ -14,7 +14,7 @@ import { Objects } from '../../src/releases/machine/objects.ts'
 import { deleteReleases, retire } from '../../src/releases/machine/room.ts'
 import { FileMemo } from '../../src/releases/shared/file-memo.ts'
 import { EMPTY_LEDGER } from '../../src/releases/shared/ledger.ts'
-import { changesOf, type Entry, nameOf } from '../../src/releases/shared/manifest.ts'
+import { changesOf, type Entry, nameOf, withoutCommon } from '../../src/releases/shared/manifest.ts'
 import { patched, patchOf } from '../../src/releases/shared/manifest-patch.ts'
 
 // The suite's temporary folder may be in memory, where no file is remembered.
@@ -66,6 +66,23 @@ t.test('a patch and a list of changes are right for any two manifests', async (t
   const text = Buffer.from(JSON.stringify(entries.with(5, file('f5', '')).toSpliced(900, 9)))
   t.ok(patchOf(base, text).length < 200)
   t.equal(patched(base.subarray(1), patchOf(base, text), nameOf(text)), undefined)
+})
+
+t.test('two long manifests have the same changes without their common entries', async (t) => {
+  const entries = Array.from({ length: 10_000 }, (_, i) => file(`ü${i}00"],[`, `${i}`))
+  for (let i = 0; i < 20; i++) {
+    const changed = entries.toSpliced(below(10_000), below(600), file('new', ''))
+    for (const at of [0, below(9_000), -1]) changed.splice(at, 1, file(changed.at(at)![0], 'x'))
+    const before = { config: 'c', entries }
+    const after = { config: 'c', entries: changed }
+    const rests = withoutCommon(
+      Buffer.from(JSON.stringify(before)),
+      Buffer.from(JSON.stringify(after)),
+    )
+    const [old, now] = rests.map((text) => JSON.parse(text))
+    t.equal(JSON.stringify(changesOf(old, now)), JSON.stringify(changesOf(before, after)))
+    t.ok(now.entries.length < 5_000)
+  }
 })
 
 t.test('a release that is made from the folder of another has only its own entries', async (t) => {

@@ -11,6 +11,7 @@ import {
   type FileChanges,
   type Manifest,
   refuse,
+  withoutCommon,
 } from '../shared/manifest.ts'
 import { patchOf } from '../shared/manifest-patch.ts'
 import { LONG_STEP_MS, type Offer } from '../shared/steps.ts'
@@ -44,6 +45,8 @@ export class Delivery {
     if (!edits) this.#before = await this.#manifestOf(this.#staging.cluster.ledger.accepted)
     const deliver = async (member: Reached): Promise<void> => {
       if (packed) return this.#send(member, packed)
+      // Only a release that does not run yet has its files checked.
+      if (edits && member.state.releases.includes(release)) return
       const { warning } = await member.client.call('fetch', this.#staging.push, NO_TIME_LIMIT)
       if (warning) remark(`warning: ${member.id}: ${warning}`)
     }
@@ -134,11 +137,13 @@ export class Delivery {
   /** This takes a while in a large project, so it runs while the members check the release. Undefined: the changes are not known. */
   async #changes(): Promise<FileChanges | undefined> {
     const { release, packed } = this.#staging.plan
-    const parsed = (text: Buffer | undefined) => parseJson(String(text)) as Manifest | undefined
     await nextTurn()
     packed?.remember()
-    const before = parsed(this.#before)
-    const after = before && (packed?.manifest ?? parsed(await this.#manifestOf(release)))
+    const text = this.#before && (packed?.text ?? (await this.#manifestOf(release)))
+    if (!this.#before || !text) return undefined
+    const [before, after] = withoutCommon(this.#before, text).map(
+      (each) => parseJson(each) as Manifest | undefined,
+    )
     return before && after && changesOf(before, after)
   }
 

@@ -13,7 +13,6 @@ import {
   isInterpreterLink,
   type Manifest,
   nameOf,
-  orderOf,
   refuse,
 } from '../shared/manifest.ts'
 import { FOLDER_MARK } from '../shared/project-folder.ts'
@@ -309,9 +308,10 @@ function inodeOf({ dev, ino }: fs.BigIntStats): string {
   return `${dev} ${ino}`
 }
 
+/** Sorts by name in each folder, with the contents of a folder right behind it. */
 function inOrder<T extends readonly [path: string, ...unknown[]]>(list: readonly T[]): T[] {
   return list
-    .map((each) => ({ each, key: orderOf(each[0]) }))
+    .map((each) => ({ each, key: each[0].replaceAll('/', '\0') }))
     .sort((a, b) => (a.key < b.key ? -1 : 1))
     .map(({ each }) => each)
 }

@@ -20,6 +20,7 @@ import {
   type Manifest,
   parseManifest,
   refuse,
+  withoutCommon,
 } from '../shared/manifest.ts'
 import type { Offer } from '../shared/steps.ts'
 import { addOnProblem } from './add-ons.ts'
@@ -374,12 +375,16 @@ export function changedFile(folder: string, release: string, objects: Objects): 
  */
 export function renewTimes(folder: string, release: string, before: string): void {
   const [root, oldRoot] = [join(folder, release), join(folder, before)]
-  const filesOf = (path: string): Manifest => {
-    const manifest = readJson<Manifest>(`${path}.manifest`)
+  const [oldText, text] = withoutCommon(
+    fs.readFileSync(`${oldRoot}.manifest`),
+    fs.readFileSync(`${root}.manifest`),
+  )
+  const filesOf = (json: string): Manifest => {
+    const manifest = JSON.parse(json) as Manifest
     return { ...manifest, entries: manifest.entries.filter(isFile) }
   }
   const secondOf = (path: string): number => Math.floor(fs.statSync(path).mtimeMs / 1_000)
-  const { added, changed } = changesOf(filesOf(oldRoot), filesOf(root))
+  const { added, changed } = changesOf(filesOf(oldText), filesOf(text))
   const isNew = new Set(added)
   for (const path of [...added, ...changed]) {
     const oldS = secondOf(isNew.has(path) ? `${oldRoot}.manifest` : join(oldRoot, path))

@@ -17,6 +17,8 @@ export const RELEASE_NAME = /^[\da-f]{16}$/
 const CHUNK_BYTES = 1024 ** 2
 /** A part is empty, `.` or `..`, or has a zero byte. */
 const NO_PLAIN_PATH = /(?:^|\/)\.{0,2}(?:\/|$)|\0/
+/** Follows one of 256 hashes. A quote after a digit ends a string, so this stands only between two entries. */
+const CUT = '00"],["'
 const PYTHON = /^(?:python|pypy)[\d.]*t?$/
 
 /** `content` is the SHA-256 of a file, or the target of a link. A folder stands before what it contains. */
@@ -156,7 +158,7 @@ function staysWithin(parent: string, target: string): boolean {
 }
 
 export function changesOf(before: Manifest, after: Manifest): FileChanges {
-  const [old, now] = withoutCommon(before.entries, after.entries).map((entries) => {
+  const [old, now] = [before, after].map(({ entries }) => {
     const listed = entries.filter(([, kind]) => kind !== 'folder')
     return new Map(listed.map(([path, kind, , content]) => [path, kind + content]))
   }) as [Map<string, string>, Map<string, string>]
@@ -168,25 +170,17 @@ export function changesOf(before: Manifest, after: Manifest): FileChanges {
   }
 }
 
-/** Leaves out most entries that both lists have, in one pass, because manifests are sorted but for a few folders. */
-function withoutCommon(old: readonly Entry[], now: readonly Entry[]): Entry[][] {
-  const [onlyOld, onlyNow]: [Entry[], Entry[]] = [[], []]
-  let [i, j] = [0, 0]
-  while (i < old.length && j < now.length) {
-    const a = old[i]!
-    const b = now[j]!
-    if (a[0] === b[0] && a[1] === b[1] && a[3] === b[3]) {
-      i++
-      j++
-    } else if (orderOf(a[0]) < orderOf(b[0])) onlyOld.push(old[i++]!)
-    else onlyNow.push(now[j++]!)
-  }
-  return [onlyOld.concat(old.slice(i)), onlyNow.concat(now.slice(j))]
-}
-
-/** Sorts by name in each folder, with the contents of a folder right behind it. */
-export function orderOf(path: string): string {
-  return path.replaceAll('/', '\0')
+/**
+ * The texts of two manifests without most entries that both have, which saves parsing those. The texts are cut after the
+ * same entries wherever these stand, so a change makes only its own piece differ.
+ */
+export function withoutCommon(before: Buffer, after: Buffer): [before: string, after: string] {
+  // In Latin-1, a character is a byte.
+  const [old, now] = [before.toString('latin1').split(CUT), after.toString('latin1').split(CUT)]
+  const common = new Set(old.slice(1, -1)).intersection(new Set(now.slice(1, -1)))
+  const restOf = (pieces: string[]): string =>
+    Buffer.from(pieces.filter((piece) => !common.has(piece)).join(CUT), 'latin1').toString()
+  return [restOf(old), restOf(now)]
 }
 
 /** The contents of the files one after another. The receiver has the manifest, so they need no frames. */
