@@ -1,7 +1,7 @@
 /** Times the commands that operate a machine through SSH, each for a small project and a larger one in turn. */
 import { execFileSync, spawnSync } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
-import { utimesSync } from 'node:fs'
+import { lstatSync, readdirSync, utimesSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { SshLab } from '../test/helpers/sshd.ts'
@@ -44,6 +44,27 @@ const aries = (line: string, input?: string): Step => ({
   name: `\`aries ${line}\``,
   run: (project) => project.aries(line.split(' '), input),
 })
+
+const SET_VARIABLE: Step = {
+  name: '`aries env set COLOR --trial 0`',
+  run: (project) =>
+    project.aries(['env', 'set', 'COLOR', '--trial', '0'], randomBytes(4).toString('hex')),
+}
+
+/** No push can do less and still notice every change on both ends. */
+const FLOOR: Step = {
+  name: 'the floor: `readdir` and `lstat` of all files, on both ends',
+  async run({ fleet }) {
+    for (const folder of [fleet.project, fleet.pathOn('m', 'releases/f1.current')]) walk(folder)
+  },
+}
+
+function walk(folder: string): void {
+  for (const each of readdirSync(folder, { withFileTypes: true })) {
+    if (each.isDirectory()) walk(`${folder}/${each.name}`)
+    else lstatSync(`${folder}/${each.name}`)
+  }
+}
 
 async function changeLine(project: RemoteProject): Promise<void> {
   project.fleet.write({ 'name.mjs': `export default '${randomBytes(4).toString('hex')}'\n` })
@@ -121,6 +142,8 @@ async function ofFiles(scope: Scope, lab: SshLab, { files, rounds }: Options): P
       run: push,
     },
     { ...aries('rollback'), before: () => sleep(PAUSE_MS) },
+    SET_VARIABLE,
+    FLOOR,
     ...(HAS_RSYNC ? peers.map((each) => ({ ...each, before: changeLine })) : []),
   ]
   const larger = `${(files * FILE_BYTES) / 1e6} MB, ${files.toLocaleString('en-US')} files`
@@ -160,11 +183,7 @@ async function ofCommands(scope: Scope, lab: SshLab, { rounds }: Options): Promi
     aries('schedules report0 --run'),
     aries('backup', 'a passphrase\n'),
     aries('restart --command web0'),
-    {
-      name: '`aries env set COLOR --trial 0`',
-      run: (each) =>
-        each.aries(['env', 'set', 'COLOR', '--trial', '0'], randomBytes(4).toString('hex')),
-    },
+    SET_VARIABLE,
     { ...aries(PUSH.join(' ')), before: changeLine },
     aries('rollback'),
   ]
