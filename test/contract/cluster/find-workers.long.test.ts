@@ -96,11 +96,11 @@ t.test('admin API for stored workers, their state and output', async (t) => {
       (await fetch(`${url}/?worker=talker/a`, { headers })).text()
     t.match(
       await page(token),
-      new RegExp(`<h2>State</h2><pre>talker/a after turn ${seq},[^<]*Map \\{ &#34;one&#34;`),
+      new RegExp(`<pre>talker/a after turn ${seq},[^<]*Map \\{ &#34;one&#34;`),
     )
     const seen = await page(login)
     t.match(seen, /talker\/a lives on/)
-    t.notMatch(seen, /<h2>State/)
+    t.notMatch(seen, /talker\/a after turn|&#34;one&#34;/)
   })
 
   await t.test('shows the output of all nodes with its request IDs', async (t) => {
