@@ -337,9 +337,7 @@ Without --all, shows the open workers. The first request to a worker opens it. -
         await (await import('./ps.ts')).ps(options)
       } else throw new AriesError('ARIES_E_USAGE', '--class and --prefix need --all')
     })
-  askingWhich(
-    reading(program, 'schedules', 'show the schedules with their next times and last runs'),
-  )
+  guarded(program, 'schedules', 'show the schedules with their next times and last runs')
     .argument('[name]', 'only this schedule, with its last ten runs')
     .option('--run', 'start its command now')
     .example('aries schedules', 'aries schedules nightly --run')
@@ -386,7 +384,7 @@ order, / filters (enter keeps the filter, escape clears it), space pauses. Shows
 }
 
 function addChanging(program: AriesCommand): void {
-  reading(program, 'move', 'move a worker to another node while it serves')
+  guarded(program, 'move', 'move a worker to another node while it serves')
     .addArgument(workerArgument())
     .argument('<node>', 'id of the target node')
     .addOption(FINISH_TIMEOUT)
@@ -394,7 +392,7 @@ function addChanging(program: AriesCommand): void {
     .runs(async () => (await import('./move.ts')).move)
   addPlain(program, 'freeze')
   addPlain(program, 'thaw')
-  reading(program, 'delete', 'delete a worker with its state')
+  guarded(program, 'delete', 'delete a worker with its state')
     .addArgument(workerArgument())
     .option('--yes', 'do not ask')
     .notes(`
@@ -409,7 +407,7 @@ request begins a new worker. To keep the state, run \`aries checkpoint\` first.`
     .option('--sqlite <file>', 'save only its database, as a file that every SQLite opens')
     .example('aries checkpoint counter/a > a.checkpoint', 'aries checkpoint --all --output backup')
     .runs(async () => (await import('./checkpoints/checkpoint.ts')).checkpoint)
-  reading(program, 'recover', 'restore a worker from a checkpoint')
+  guarded(program, 'recover', 'restore a worker from a checkpoint')
     .argument('<file>', 'a file or a folder that `aries checkpoint` wrote, or a SQLite database')
     .option('--as <class/key>', 'restore into this worker, not the original one', workerIdIn)
     .option('--replace', 'overwrite the current state of the worker')
@@ -457,7 +455,7 @@ The machines have the last ten accepted releases. A rollback has no trial, and k
 All nodes switch at once. Slow turns finish, unless their class hangs. With --force, they get 5 s.`)
     .example('aries rollback', 'aries rollback 3f9a1c')
     .runs(async () => (await import('./deploy/push.ts')).rollback)
-  reading(program, 'deploy', 'load the current code of workers and tasks from disk')
+  guarded(program, 'deploy', 'load the current code of workers and tasks from disk')
     .option('--node <id...>', 'only these nodes, in this order (default: all live nodes)')
     .option(
       '--trial <duration>',
@@ -481,7 +479,7 @@ A failure or Ctrl-C undoes the deploy on all nodes. The deploy goes on if the co
 See docs/reference/deploys.md.`)
     .example('aries deploy', 'aries deploy --trial 2m', 'aries deploy --trial 0')
     .runs(async () => (await import('./deploy/deploy.ts')).deploy)
-  reading(program, 'restart', 'restart members without losing requests (rolling upgrade)')
+  guarded(program, 'restart', 'restart members without losing requests (rolling upgrade)')
     .argument(
       '[member...]',
       'ids of nodes and fronts (default: all live nodes, and fronts that share addresses)',
@@ -554,7 +552,7 @@ If the store has alarms or unfinished jobs, the command needs --pending.`)
   reading(keys, 'status', 'show the ids of the keys that members use and accept')
     .example('aries keys status')
     .runs(async () => (await import('./keys.ts')).keysStatus)
-  reading(keys, 'rotate', 'replace the key of all members while they serve')
+  guarded(keys, 'rotate', 'replace the key of all members while they serve')
     .addOption(CONFIG)
     .addOption(MAP)
     .option('--force', 'continue although members are away; they cannot come back with the old key')
@@ -563,7 +561,7 @@ Installs the new key, switches to it, and then removes the old key. Every member
 If the command is interrupted, run it again.`)
     .example('aries keys rotate')
     .runs(async () => (await import('./keys.ts')).keysRotate)
-  reading(program, 'drain', 'move all workers off a node, or all virtual IPs off a front')
+  guarded(program, 'drain', 'move all workers off a node, or all virtual IPs off a front')
     .argument('<node>', 'id of the node or front')
     .addOption(FINISH_TIMEOUT)
     .notes(`
@@ -576,14 +574,14 @@ again, and most connections close. Ask a healthy member.`)
     .option('--force', 'take everything from the member without its help, as a failover does')
     .example('aries drain n2', 'aries drain f1', 'aries drain --force n2')
     .runs(async () => (await import('./node-commands.ts')).drain)
-  reading(program, 'undrain', 'put a drained, cordoned or sick member back into use')
+  guarded(program, 'undrain', 'put a drained, cordoned or sick member back into use')
     .argument('<node>', 'id of the node or front')
     .example('aries undrain n2')
     .runs(async () => (await import('./node-commands.ts')).undrain)
   reading(program, 'upstreams', 'list the upstreams with their health and drain state')
     .example('aries upstreams')
     .runs(async () => (await import('./upstreams.ts')).upstreams)
-  reading(program, 'drain-upstream', 'send no new clients to an upstream and wait until it is idle')
+  guarded(program, 'drain-upstream', 'send no new clients to an upstream and wait until it is idle')
     .argument('<url>', 'URL of the upstream, as in the configuration')
     .option(
       '--for <time>',
@@ -597,7 +595,7 @@ This applies to the fronts that are alive now, and outlasts their restarts. For 
 set \`drain: true\` in the configuration.`)
     .example('aries drain-upstream http://10.0.0.1:8080 --for 60')
     .runs(async () => (await import('./upstreams.ts')).drainUpstream)
-  reading(program, 'undrain-upstream', 'put a drained upstream back into use')
+  guarded(program, 'undrain-upstream', 'put a drained upstream back into use')
     .argument('<url>', 'URL of the upstream, as in the configuration')
     .example('aries undrain-upstream http://10.0.0.1:8080')
     .runs(async () => (await import('./upstreams.ts')).undrainUpstream)
@@ -623,9 +621,7 @@ aries (the production core). Format of scenario files: docs/results/scenarios.md
 }
 
 function addJobs(program: AriesCommand): void {
-  askingWhich(
-    reading(program, 'run', 'run a command or module once, on the node where it costs least'),
-  )
+  guarded(program, 'run', 'run a command or module once, on the node where it costs least')
     .argument(
       '<module>',
       'after `--`, any program; otherwise a file below one of `jobs.folders`, or with ./ or / a file on this machine',
@@ -696,7 +692,7 @@ function addVariables(program: AriesCommand): void {
   const env = program.command('env').description('set the variables and secrets of the project')
   const code = () => import('./deploy/env.ts')
   const changing = (name: string, description: string): AriesCommand =>
-    askingWhich(reading(env, name, description))
+    guarded(env, name, description)
       .option(
         '--trial <duration>',
         'judge the change by real traffic for this long; 0: no trial (default: deploy.trialMs)',
@@ -719,7 +715,7 @@ its trial is undone. For a leaked secret, use --force --trial 0. See docs/refere
     .argument('<file>', 'the file, or - for the standard input')
     .example('aries env import .env.production', 'heroku config -s | aries env import -')
     .runs(async () => (await code()).importFile)
-  askingWhich(reading(env, 'list', 'show the names of the variables, but not their values'))
+  guarded(env, 'list', 'show the names of the variables, but not their values')
     .example('aries env list')
     .runs(async () => (await code()).list)
 }
@@ -728,7 +724,7 @@ its trial is undone. For a leaked secret, use --force --trial 0. See docs/refere
 function addPlain(program: AriesCommand, name: OperationName): void {
   const { http, command: plain }: Operation = OPERATIONS[name]
   const { name: word = name, summary, params = {}, notes, example } = plain!
-  const added = reading(program, word, summary)
+  const added = (http.startsWith('GET') ? reading : guarded)(program, word, summary)
   const subject = subjectOf(http)
   if (subject) added.addArgument(subject)
   const inputs = Object.entries(params as Record<string, CommandParam>).map(
@@ -778,8 +774,8 @@ function reading(program: AriesCommand, name: string, description: string): Arie
 }
 
 /** For a command that must not reach production by mistake: see `which-cluster.ts`. */
-function askingWhich(added: AriesCommand): AriesCommand {
-  return added
+function guarded(program: AriesCommand, name: string, description: string): AriesCommand {
+  return reading(program, name, description)
     .addOption(
       new Option('--dev', 'use the running `aries dev` of this project').conflicts('remote'),
     )

@@ -40,7 +40,29 @@ fronts: [{ id: f1, host: 127.0.0.1, gossip: ${ports[3]}, admin: ${ports[4]} }]
 const config = join(cwd, 'config/aries.yaml')
 const run = (...args: string[]) => aries(args, { cwd })
 
-t.match(await run('run', '--dev', '--', 'true'), { code: 2, stderr: /needs a running `aries dev`/ })
+/** The different answers of the commands that change a cluster. */
+async function answersTo(which: string): Promise<string[]> {
+  const answers = await Promise.all([
+    run('run', which, '--', 'true'),
+    run('move', 'slow/all', 'n1', which),
+    run('freeze', 'slow/all', which),
+    run('thaw', 'slow/all', which),
+    run('delete', 'slow/all', which),
+    run('recover', 'a.checkpoint', which),
+    run('deploy', which),
+    run('restart', which),
+    run('keys', 'rotate', which),
+    run('drain', 'n1', which),
+    run('undrain', 'n1', which),
+    run('cordon', 'n1', which),
+    run('drain-upstream', 'http://127.0.0.1:1', which),
+    run('undrain-upstream', 'http://127.0.0.1:1', which),
+    run('kill', '0f3a9c21d4', which),
+  ])
+  return [...new Set(answers.map(({ code, stderr }) => `${code} ${stderr}`))]
+}
+
+t.match((await answersTo('--dev')).join('|'), /^2 [^|]*needs a running `aries dev`[^|]*$/)
 const dev = startDev(t, config, cwd)
 await untilReady(dev)
 
@@ -51,7 +73,7 @@ await t.test('`aries dev` runs schedules and commands', async (t) => {
     stdout: /slow\.mjs/,
     stderr: /shop of aries dev/,
   })
-  t.match(await run('run', '--remote', '--', 'ls'), { code: 2, stderr: /would reach `aries dev`/ })
+  t.match((await answersTo('--remote')).join('|'), /^2 [^|]*would reach `aries dev`[^|]*$/)
 })
 
 await t.test(
@@ -76,6 +98,9 @@ await t.test('with other machines in the files, an option has to say which is me
   t.match(await run('run', '--', 'true'), refusal)
   t.match(await run('schedules', 'nightly', '--run'), refusal)
   t.match(await run('schedules', 'nightly', '--run', '--dev'), { code: 0, stderr: /of aries dev/ })
+  t.match(await run('drain', 'n1'), refusal)
+  t.match(await run('restart'), refusal)
+  t.match(await run('undrain', 'n1', '--dev'), { code: 0, stderr: /^cluster shop at / })
   const named = { stderr: /^cluster production at / }
   t.match(await run('run', '--remote', '--', 'true'), named)
   t.match(await run('schedules', 'nightly', '--run', '--remote'), named)
