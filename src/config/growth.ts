@@ -1,7 +1,7 @@
 /** What works on one machine, and would break on several. Pure. */
 import { judgeLinkedFolders, nodesOfData } from './linked-folders.ts'
-import { scheduledCommands } from './schedules.ts'
-import { linkedPathOf } from './schema/push.ts'
+import { scheduledCommands } from './schedule-entries.ts'
+import { linkedPathOf } from './schema/plain.ts'
 import type { Config } from './schema.ts'
 import { upstreamUrls } from './upstream-names.ts'
 

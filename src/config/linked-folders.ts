@@ -2,7 +2,7 @@
 import { isLoopback, plainHost } from '../base/address.ts'
 import type { ConfigDocument } from './document.ts'
 import type { CommandConfig } from './schema/command.ts'
-import { type LinkedFolder, linkedPathOf } from './schema/push.ts'
+import { type LinkedFolder, linkedPathOf } from './schema/plain.ts'
 import type { ClusterMap, Config } from './schema.ts'
 
 /** Frameworks and tools make the files in these folders again when they are missing. */

@@ -1,22 +1,15 @@
 /** Validates `schedules`, and gives them to the worker classes. */
-import type { AlarmRule } from '../base/alarm-rule.ts'
 import { toAriesError } from '../base/errors.ts'
 import { isWorkerKey, KEY_BYTES_MAX } from '../base/identity.ts'
 import type { ConfigDocument } from './document.ts'
 import { moduleName } from './module-name.ts'
-import {
-  type CommandSchedule,
-  type Schedule,
-  scheduleSchema,
-  type WorkerSchedule,
-} from './schema/schedules.ts'
+import { ruleOf, type ScheduleEntry } from './schedule-entries.ts'
+import { type Schedule, scheduleSchema, type WorkerSchedule } from './schema/schedules.ts'
 import type { ConfigFile, ModuleName } from './schema.ts'
 import type { KeyPath } from './text/problems.ts'
 
 const PAYLOAD_BYTES_MAX = 2_048
 const COMMANDS_MAX = 200
-
-type ScheduleEntry = ConfigFile['schedules'][string]
 
 /** Yields each entry that matches the schema, with its position. */
 export function* schedulesIn(document: ConfigDocument): Generator<[KeyPath, ScheduleEntry]> {
@@ -84,20 +77,6 @@ async function timeProblemOf(entry: ScheduleEntry): Promise<Problem> {
 export function scheduleOf(name: string, entry: WorkerSchedule): Schedule {
   const { key, payload } = entry
   return { name, key, rule: ruleOf(entry), ...(payload !== undefined && { payload }) }
-}
-
-export function ruleOf({ everyMs, cron, timeZone = 'UTC' }: ScheduleEntry): AlarmRule {
-  return cron === undefined ? { everyMs: everyMs! } : { cron, timeZone }
-}
-
-export function scheduledCommands({
-  schedules,
-}: Pick<ConfigFile, 'schedules'>): Map<string, CommandSchedule> {
-  return new Map(
-    Object.entries(schedules).filter(
-      (each): each is [string, CommandSchedule] => 'command' in each[1],
-    ),
-  )
 }
 
 /** The schedules of each worker class, with those of a project. */

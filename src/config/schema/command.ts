@@ -1,8 +1,8 @@
 /** A program that nodes run as it is: a server that listens on `$PORT`, or a background process. */
 import { z } from 'zod'
+import { COPIES_MAX } from './plain.ts'
 import { id, integer, label, ms, oneOrMore } from './values.ts'
 
-export const COPIES_MAX = 64
 const COUNT_MAX = 256
 const STOP_SIGNALS = ['SIGTERM', 'SIGINT', 'SIGQUIT', 'SIGHUP', 'SIGUSR1', 'SIGUSR2'] as const
 

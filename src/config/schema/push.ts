@@ -1,18 +1,11 @@
 /** How a pushed project runs on its machines. */
-import { posix } from 'node:path'
 import { z } from 'zod'
 import { commandLine } from './command.ts'
+import { type LinkedFolder, linkedPathOf } from './plain.ts'
 import { ms, quantity, text } from './values.ts'
 
 const LINKED_FOLDERS_MAX = 32
 const DAYS_30_MS = 30 * 86_400_000
-
-export type LinkedFolder = string | { readonly path: string; readonly kind: 'cache' | 'shared' }
-
-/** Without `./` and the slash at its end. */
-export function linkedPathOf(written: LinkedFolder): string {
-  return posix.normalize(typeof written === 'string' ? written : written.path).replace(/\/$/, '')
-}
 
 /** Each folder once, and none that lies in another. */
 export function linkedPathsOf(written: readonly LinkedFolder[]): string[] {

@@ -1,7 +1,6 @@
 /** The drains of upstreams on the front's disk, so that they outlast its stop. */
 import { mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
-import { z } from 'zod'
 import { reasonOf } from '../../base/files.ts'
 import type { Logger } from '../../base/log.ts'
 import { DATA_FOLDER } from '../../config/project.ts'
@@ -9,9 +8,6 @@ import type { Config } from '../../config/schema.ts'
 import type { Inheritance } from '../handover/handover.ts'
 
 type Drains = Inheritance['draining']
-
-/** By URL: the wall-clock time until which bound clients may stay. */
-const fileSchema = z.record(z.string(), z.number())
 
 export class KeptDrains {
   /** Why the file does not have the present drains. */
@@ -71,8 +67,10 @@ export class KeptDrains {
 
   #read(): Drains {
     try {
-      const kept = fileSchema.parse(JSON.parse(readFileSync(this.#file, 'utf8')))
+      // By URL: the wall-clock time until which bound clients may stay.
+      const kept = JSON.parse(readFileSync(this.#file, 'utf8'))
       return Object.entries(kept).map(([url, untilMs]) => {
+        if (typeof untilMs !== 'number') throw new Error('it has something else than times')
         return { url, boundMs: Math.max(0, untilMs - Date.now()) }
       })
     } catch (error) {

@@ -1,11 +1,10 @@
 /** Gives the scalers of `copies: auto` what the node knows, and finds the commands with a fixed number that could use one. */
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { dirname } from 'node:path'
-import { z } from 'zod'
 import type { Logger } from '../../base/log.ts'
 import { systemText } from '../../base/system-files.ts'
 import type { Clock } from '../../base/world.ts'
-import { COPIES_MAX } from '../../config/schema/command.ts'
+import { COPIES_MAX } from '../../config/schema/plain.ts'
 import { USHER } from '../../placement/limits.ts'
 import { isAbove, type MemoryUse, roomBelow } from '../../placement/memory-limits.ts'
 import type { knock } from '../../programs/knocking.ts'
@@ -27,12 +26,6 @@ const WORDS: Readonly<Record<ScaleReason, string>> = {
   needed: 'fewer copies have answered less',
   memory: 'memory is short',
 }
-
-const savedScale = z.object({
-  copies: z.int().min(1).max(COPIES_MAX),
-  copyPerSecond: z.number().positive().optional(),
-  copyBytes: z.number().positive(),
-})
 
 export interface AutoCopiesDeps {
   /** Undefined before the first measurement, and outside Linux. */
@@ -210,7 +203,8 @@ export class AutoCopies {
   /** The machine may have less room than in the last life of the node. */
   #read(file: string): Scale {
     try {
-      const { copies, copyPerSecond, copyBytes } = savedScale.parse(JSON.parse(systemText(file)!))
+      const { copies, copyPerSecond, copyBytes } = JSON.parse(systemText(file)!)
+      if (!Number.isInteger(copies) || !(copyBytes > 0)) return { copies: 1 }
       const freeBytes = process.availableMemory() - this.#claimedBytes
       const fitting = Math.max(1, Math.min(copies, Math.floor(freeBytes / (2 * copyBytes))))
       this.#claimedBytes += 2 * fitting * copyBytes

@@ -1,7 +1,7 @@
 /** Finds the commands that this machine cannot start, before anything tries to. */
 import { projectFolderOf } from '../../config/find.ts'
 import { listOf } from '../../config/routes.ts'
-import { scheduledCommands } from '../../config/schedules.ts'
+import { scheduledCommands } from '../../config/schedule-entries.ts'
 import type { Config } from '../../config/schema.ts'
 import { programProblem } from '../../programs/launch.ts'
 import { commandEnvironment } from './environment.ts'
