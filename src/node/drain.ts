@@ -8,6 +8,7 @@ import type { DrainReport, StayedWorker } from '../wire/rpc.ts'
 import type { Applications } from './applications.ts'
 import type { Jobs } from './jobs/jobs.ts'
 import type { Mover } from './placement/mover.ts'
+import { PACED_MS_MAX, Pacer, type Pacing } from './placement/pacer.ts'
 import { type Placer, whyNone } from './placement/placer.ts'
 import type { OpenWorkers } from './processes/open-workers.ts'
 import type { MoveWait, MoveWaits } from './running-work/move-waits.ts'
@@ -26,12 +27,20 @@ export interface DrainDeps {
   readonly jobs: Pick<Jobs, 'drain'>
   /** Undefined: no move waits for running work. */
   readonly waits?: MoveWaits
+  readonly pacing?: Pacing
   readonly log: Logger
   readonly world: World
 }
 
 /** Why a worker stays on the node. */
 type StayReason = Omit<StayedWorker, 'worker'>
+
+interface DrainRun {
+  readonly sent: SentWork
+  readonly stillWanted: () => boolean
+  readonly wait: MoveWait | undefined
+  readonly pacer: Pacer
+}
 
 interface DrainInit {
   readonly node: string
@@ -44,6 +53,8 @@ export class Drain {
   readonly #deps: DrainDeps
   readonly #init: DrainInit
   #running: Promise<DrainReport> | undefined
+  /** The node stops, so the moves should have ended by this time. */
+  stopMs = Number.POSITIVE_INFINITY
 
   constructor(deps: DrainDeps, init: DrainInit) {
     this.#deps = deps
@@ -68,6 +79,15 @@ export class Drain {
     const wait = this.#deps.waits?.begin(stillWanted)
     let moved = 0
     let queue: WorkerId[] = []
+    const pacer = new Pacer(
+      { pacing: this.#deps.pacing, clock: this.#deps.world.clock },
+      {
+        concurrency: this.#init.concurrency(),
+        left: () => queue.length,
+        endMs: () => Math.min(this.stopMs, startedMs + PACED_MS_MAX),
+        isWanted: stillWanted,
+      },
+    )
     const next = (): WorkerId | undefined => {
       if (!stillWanted()) return undefined
       // Lists the workers once a pass, because there may be many. The next pass finds new arrivals.
@@ -93,7 +113,9 @@ export class Drain {
       }
       const isClosed = await this.#deps.mover.closeUndeclared(id)
       const tries = stuck.size < STUCK_MAX ? TRIES_MAX : 1
-      const why = isClosed ? undefined : await this.#moveOff(id, sent, tries, stillWanted, wait)
+      const why = isClosed
+        ? undefined
+        : await this.#moveOff(id, tries, { sent, stillWanted, wait, pacer })
       taken.delete(name)
       if (why !== undefined) stuck.set(name, why)
       else if (!isClosed) moved++
@@ -139,10 +161,8 @@ export class Drain {
   /** Undefined when the worker has left, otherwise why it is still here. */
   async #moveOff(
     id: WorkerId,
-    sent: SentWork,
     triesMax: number,
-    stillWanted: () => boolean,
-    wait: MoveWait | undefined,
+    { sent, stillWanted, wait, pacer }: DrainRun,
   ): Promise<StayReason | undefined> {
     const refused = new Map<string, string>()
     /** The nodes on which its application does not load. Each try restarts the application. */
@@ -164,7 +184,11 @@ export class Drain {
       } else {
         sent.add(decision.chosen, work)
         try {
-          const move = await this.#deps.mover.move(id, decision.chosen, decision, { wait })
+          const to = decision.chosen
+          const move = await pacer.run(async () =>
+            stillWanted() ? this.#deps.mover.move(id, to, decision, { wait }) : undefined,
+          )
+          if (!move) return stuck
           const why = await this.#deps.applications?.takeBackIfFailed(move, stillWanted)
           if (why === undefined) return undefined
           stuck = { why }

@@ -251,6 +251,7 @@ export class Node {
     if (this.isAlone) await runsEnded
     copies.leave()
     if (!this.isAlone) {
+      this.#parts.drain.stopMs = commandMs + STOP_DRAIN_MS / 2
       const moving = this.#moveOff().then(() => true)
       for (let spentMs = 0; spentMs < STOP_DRAIN_MS; spentMs += waits.isWaiting ? 0 : STOP_CHECK_MS)
         if (await Promise.race([moving, sleep(this.#deps.world.clock, STOP_CHECK_MS)])) break

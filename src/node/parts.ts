@@ -10,6 +10,7 @@ import { ForcedOut } from '../gossip/forced-out.ts'
 import type { KnownMember } from '../gossip/types.ts'
 import { listKeys } from '../host/calls/key-lists.ts'
 import { STARVED_STRETCH } from '../placement/limits.ts'
+import { isBusy } from '../placement/pacing.ts'
 import { knock, untilAnswer } from '../programs/knocking.ts'
 import type { StoreTrouble } from '../store/store.ts'
 import { delayOf } from '../wire/copies.ts'
@@ -52,6 +53,7 @@ import { Gate } from './placement/gate.ts'
 import { HostBalancer } from './placement/host-balancer.ts'
 import { HostScaler } from './placement/host-scaler.ts'
 import { Mover } from './placement/mover.ts'
+import type { Pacing } from './placement/pacer.ts'
 import { Placer } from './placement/placer.ts'
 import { PrintedLines } from './printed-lines.ts'
 import { Children } from './processes/children.ts'
@@ -212,12 +214,15 @@ export function nodeParts(
   const { hosts, pools } = children
   const { clock } = world
   const finishTime = new FinishTime(clock, () => config().finishTimeoutMs)
-  const waits: MoveWaits = new MoveWaits({
-    open,
-    clock,
-    finishTime,
-    isPressed: () => memory.note !== undefined || sickLeave.isOut || admission.stopping,
-  })
+  const isPressed = (): boolean =>
+    memory.note !== undefined || sickLeave.isOut || admission.stopping
+  const waits: MoveWaits = new MoveWaits({ open, clock, finishTime, isPressed })
+  const pacing: Pacing = {
+    isBusy: (other = node) =>
+      [node, other].flatMap((id) => gossip.member(id)?.load ?? []).some(isBusy),
+    isOn: () => mayWarmUp && !isPressed(),
+    onCrowding: () => sickLeave.excuse(),
+  }
   const lease: Lease = new Lease(
     { store, log: log.child({ component: 'lease' }), world },
     { node, leaseMs: started.host.leaseMs },
@@ -504,7 +509,7 @@ export function nodeParts(
   const concurrency = (): number => config().move.concurrency
   const drainDeps = { open, placer, mover, applications, log, world }
   const drainInit = { node, concurrency, workOf: (id: WorkerId) => balancer.workOf(id) }
-  const drain = new Drain({ ...drainDeps, jobs, waits }, drainInit)
+  const drain = new Drain({ ...drainDeps, jobs, waits, pacing }, drainInit)
   const sickDrain = new Drain(
     { ...drainDeps, jobs: { drain: async () => [] } },
     { ...drainInit, concurrency: () => SICK_CONCURRENCY_FACTOR * concurrency() },
@@ -580,6 +585,7 @@ export function nodeParts(
       newerCode,
       migrations,
       waits,
+      pacing,
       departures: () => mover.counts.done + releases.count,
       hasStoreTrouble,
       log,
@@ -588,7 +594,7 @@ export function nodeParts(
     { node, config },
   )
   const runs: Runs = new Runs(
-    { hosts, pools, open, mover, releases, slowTurns, deploy, peers, member, log, world },
+    { hosts, pools, open, mover, releases, slowTurns, pacing, deploy, peers, member, log, world },
     {
       node,
       config,

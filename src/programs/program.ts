@@ -11,6 +11,7 @@ import { sendSignal, signalGroup } from '../base/signals.ts'
 import { guardSessions } from './guard.ts'
 import { lineEndsProblemIn } from './launch.ts'
 import { listenersAmong } from './listeners.ts'
+import { LowStart } from './low-start.ts'
 import { openPipe } from './pipe.ts'
 import { ProcessTree } from './process-tree.ts'
 import { type ProcessEntry, sharedSearch } from './processes.ts'
@@ -40,6 +41,8 @@ export interface ProgramStart {
   /** When memory runs out, the kernel ends the program before the processes of Aries. */
   readonly isKilledFirst?: boolean
   readonly measuresWaiting?: boolean
+  /** See `LowStart`. */
+  readonly lowMs?: number
 }
 
 /** The program waits while its output is not read. */
@@ -74,6 +77,7 @@ export class Program {
   readonly input: Writable | undefined
   /** How its first process has ended. Others may still run. */
   readonly exited: Promise<ProgramExit>
+  readonly lowStart: LowStart
   readonly #tree: ProcessTree
   readonly #outputs: readonly Readable[]
   readonly #isRead: Promise<unknown>
@@ -112,13 +116,14 @@ export class Program {
 
   private constructor(
     child: ChildProcess,
-    { cwd, measuresWaiting = false }: ProgramStart,
+    { cwd, measuresWaiting = false, lowMs = 0 }: ProgramStart,
     { mark, outputs }: { mark: string | undefined; outputs: Readable[] },
     read: OutputReader,
   ) {
     this.pid = child.pid!
     this.#measuresWaiting = measuresWaiting
     this.#tree = new ProcessTree(this.pid, mark)
+    this.lowStart = new LowStart(this.pid, lowMs, () => this.#tree.find())
     guardSessions(this, this.#tree.sessions)
     // A program need not read its input.
     this.input = child.stdin?.on('error', () => {})
@@ -188,6 +193,7 @@ export class Program {
   }
 
   async #end(stop: ProgramStop | undefined): Promise<void> {
+    this.lowStart.end()
     if (!stop) this.#state = 'killed'
     const onTimeout = (): void => {
       stop?.onTimeout?.()

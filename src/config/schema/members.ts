@@ -321,7 +321,7 @@ export const moveSchema = z
       ),
     concurrency: integer(1, 64)
       .default(8)
-      .describe('Maximum concurrent moves out of a node during a drain. More are not faster.'),
+      .describe('Maximum concurrent moves of a node in a deploy or drain. A busy node runs fewer.'),
   })
   .prefault({})
   .describe('Live moves of workers.')

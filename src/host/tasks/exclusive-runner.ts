@@ -231,9 +231,13 @@ export class ExclusiveRunner {
   }
 
   /** Loads modules in a thread. Resolves with the error of one that fails to load, if any. */
-  async check(files: readonly string[], threads = this.#piscina): Promise<string | undefined> {
+  async check(
+    files: readonly string[],
+    extraMs = 0,
+    threads = this.#piscina,
+  ): Promise<string | undefined> {
     const limitMs = this.#loadMsMax
-    const signal = AbortSignal.timeout(limitMs)
+    const signal = AbortSignal.timeout(limitMs + extraMs)
     try {
       const call = { setup: this.#init.setup, files }
       return (await threads.run(call, { name: 'check', signal })) as string | undefined
@@ -253,7 +257,7 @@ export class ExclusiveRunner {
     if (files.length === 0) return failures
     const thread = this.#threadsFor({ maxThreads: 1 })
     for (const file of files) {
-      const why = await this.check([file], thread)
+      const why = await this.check([file], 0, thread)
       if (why !== undefined) failures.set(file, why)
     }
     await thread.destroy()

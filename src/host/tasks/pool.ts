@@ -40,6 +40,13 @@ const LOAD_MIN = 0.02
 /** The threads that are started ahead of requests. `first`: those that the first request needs. */
 type ReadyThreads = 'none' | 'first' | 'all'
 
+interface LoadOrder {
+  readonly classes: PoolSetup['tasks']
+  readonly threads: ReadyThreads
+  /** Is added to the time limits. */
+  readonly extraMs?: number
+}
+
 interface PoolDeps {
   readonly log: Logger
   readonly controlLoop: Port<ServedToPool>
@@ -140,8 +147,7 @@ export class Pool {
      * Loads every task now. Rejects with the error of one that fails to load. Also reads the modules of `classes`, whose
      * code must be kept although no host has started.
      */
-    load: ({ classes, threads }: { classes: PoolSetup['tasks']; threads: ReadyThreads }) =>
-      this.#load(classes, threads),
+    load: (order: LoadOrder) => this.#load(order),
     /** After `load`, and before the first request of a front. */
     'warm-up': () => this.#warmUp(),
     /** New code is on trial, so all runs are counted for a while. */
@@ -173,12 +179,14 @@ export class Pool {
     this.#shared.tellAll('tasks', { tasks: this.#tasks })
   }
 
-  async #load(classes: PoolSetup['tasks'], threads: ReadyThreads): Promise<void> {
+  async #load({ classes, threads, extraMs = 0 }: LoadOrder): Promise<void> {
     const files = this.#tasks.map(({ file }) => file)
-    const failure = await this.#exclusive.check(files)
+    const failure = await this.#exclusive.check(files, extraMs)
     if (failure === undefined && threads !== 'none' && files.length > 0) {
       // A module that loads in one thread and hangs in another must not hold up a deploy.
-      const limit = setTimeout(this.#setup.limits.taskTimeoutMs, undefined, { ref: false })
+      const limit = setTimeout(this.#setup.limits.taskTimeoutMs + extraMs, undefined, {
+        ref: false,
+      })
       const isAll = threads === 'all'
       const shared = Promise.race([this.#shared.load(isAll ? this.#threads : 1), limit])
       await Promise.all([shared, isAll && this.#exclusive.load(files, this.#threads)])

@@ -43,6 +43,8 @@ export class CommandCode {
   seats: readonly Seat[] = []
   /** Whether the code is being taken back, or is replaced by a rollback. */
   isUrgent = (): boolean => false
+  /** Whether its copies start at a low priority, because others serve meanwhile. */
+  startsLow = false
   /** The name of the program before or after a rename. Routes of that name reach its copies, too. */
   otherName: string | undefined
   readonly #deps: SeatDeps
@@ -239,6 +241,7 @@ export class CommandCode {
       }),
       openFailure: this.#guard && !seat.hasBeenReady ? openWords(this.#guard) : undefined,
       probe: this.#probe,
+      startsLow: this.startsLow && !seat.hasBeenReady,
       isNew: this.#isNew && !seat.hasBeenReady,
       isPushed: release !== undefined,
       groupFile: config.lifecycle === 'stop-first' ? `${this.file}-${seat.index}` : undefined,

@@ -59,7 +59,7 @@ export class CommandRollout {
   }
 
   /** Starts the new copies that may run beside the old ones, and resolves when they are ready. They get no clients yet. */
-  async start(config: Config): Promise<void> {
+  async start(config: Config, mayStartLow = false): Promise<void> {
     const copies = this.#copies
     const { generation, codes } = this.#next
     const isNew = config.release === undefined || config.isNew === true
@@ -79,8 +79,14 @@ export class CommandRollout {
       this.#excused = this.#fresh.filter((code) =>
         isDownWithOtherVariables(code.among(copies.accepted.codes), config),
       )
+    // Clients wait for the copies of a command with `stop-first`, or of one that is down.
+    for (const code of this.#fresh)
+      code.startsLow =
+        mayStartLow && !copies.stopsFirst(code.name) && !code.among(copies.accepted.codes)?.failure
     copies.next = Object.assign(this.#next, { codeRelease: config.codeRelease })
-    await this.#untilReady()
+    await this.#untilReady().finally(() => {
+      for (const code of this.#fresh) code.startsLow = false
+    })
   }
 
   /** Replaces the copies of the commands with `stop-first`. `isUrgent`: the old copies stop serving at once. */

@@ -3,6 +3,7 @@ import { AriesError, ERRORS, type ErrorCode, toAriesError } from '../../base/err
 import { formatWorkerId } from '../../base/identity.ts'
 import { sleep, type World } from '../../base/world.ts'
 import type { Mover } from '../placement/mover.ts'
+import { PACED_MS_MAX, Pacer, type Pacing } from '../placement/pacer.ts'
 import type { HostProcess } from '../processes/host-process.ts'
 import type { Hosts } from '../processes/hosts.ts'
 import type { OpenEntry, OpenWorkers } from '../processes/open-workers.ts'
@@ -32,6 +33,7 @@ export interface DeployMovesDeps {
   readonly open: OpenWorkers
   readonly mover: Mover
   readonly waits: Pick<MoveWaits, 'begin'>
+  readonly pacing?: Pacing
   readonly world: World
 }
 
@@ -251,11 +253,21 @@ export class DeployMoves {
     host: HostProcess,
     { stop = new Stop(), endsAtFailure = false, isUrgent = false, wait }: MovesTerms = {},
   ): Promise<Map<string, string>> {
-    const { mover } = this.#deps
+    const { mover, open } = this.#deps
     const stayed = new Map<string, string>()
     const queue = waitingLast(busyLast(workers.toReversed()))
     const isOver = (): boolean => stop.why !== undefined || (endsAtFailure && stayed.size > 0)
     const { clock } = this.#deps.world
+    const endMs = clock.nowMs() + PACED_MS_MAX
+    const pacer = new Pacer(
+      { pacing: this.#deps.pacing, clock },
+      {
+        concurrency: this.#init.concurrency(),
+        left: () => queue.length,
+        endMs: () => endMs,
+        isWanted: () => !isUrgent && this.#init.mayWait() && !isOver(),
+      },
+    )
     let [places, countedMs] = [this.#concurrencyOf(workers), clock.nowMs()]
     // In a rollback, further turns may begin to hang at any time.
     const concurrency = (): number => {
@@ -275,8 +287,11 @@ export class DeployMoves {
         while (this.#lacksPlace(worker)) await stepAside(sleep(clock, RECOUNT_MS))
         if (isOver()) return
         const why = await this.#move(worker, host, async () => {
-          if (!(await mover.closeUndeclared(id)))
-            await mover.moveInto(await this.#successor(worker, host), id, 'deploy', wait)
+          if (await mover.closeUndeclared(id)) return
+          await pacer.run(async () => {
+            if (isOver() || open.get(id)?.host !== worker.host) return undefined
+            return mover.moveInto(await this.#successor(worker, host), id, 'deploy', wait)
+          })
         })
         if (why !== undefined) stayed.set(formatWorkerId(id), why)
       },

@@ -224,14 +224,14 @@ export class Rollout {
     // The old code has its time to answer while the new code starts.
     if (!hosts.isDormant) for (const name of config.classes.keys()) void this.#acceptedVersion(name)
     await images.bundle(generation, config.project, { isDeploy: true })
-    const copiesReady = this.commands.start(config)
+    const copiesReady = this.commands.start(config, !this.isUrgent)
     copiesReady.catch(() => undefined)
     try {
       const host = await this.startHost()
       await this.checkStoredStates(host, ownStatesOnly)
       // The check calls workers that run the old code.
       const migrated = (await this.briefly(host.call('check-deploy'))) ?? []
-      const pool = await pools.begin(generation)
+      const pool = await pools.begin(generation, !this.isUrgent)
       await this.#startSiblings()
       await copiesReady
       this.fingerprint = await code.fingerprintOf(generation)
@@ -247,12 +247,11 @@ export class Rollout {
   }
 
   startHost(): Promise<HostProcess> {
-    return this.#deps.hosts.begin(this.generation, this.#loadTimeoutMs)
+    return this.#deps.hosts.begin(this.generation, this.#loadTimeoutMs, !this.isUrgent)
   }
 
   /** Starts a new host for each further old one, as far as they fit. The rest follow when the old ones have ended. */
   async #startSiblings(): Promise<void> {
-    const { generation } = this
     const { hosts, scaler } = this.#deps
     const old = hosts.siblings()
     if (old.length < 2) return
@@ -265,7 +264,7 @@ export class Rollout {
         `the workers do not fit into ${length + 1} new host processes: ${room.remedy}`,
       )
     }
-    await Promise.all(Array.from({ length }, () => hosts.begin(generation, this.#loadTimeoutMs)))
+    await Promise.all(Array.from({ length }, () => this.startHost()))
   }
 
   async checkStoredStates(next: HostProcess, ownStatesOnly: boolean): Promise<void> {

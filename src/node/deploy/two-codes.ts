@@ -4,6 +4,7 @@ import { formatWorkerId, parseWorkerId, type WorkerId } from '../../base/identit
 import { sleep } from '../../base/world.ts'
 import type { Config } from '../../config/schema.ts'
 import type { TrialPool } from '../../gossip/types.ts'
+import { SHARE_STEP } from '../../placement/pacing.ts'
 import {
   isAtLeast,
   isUndoing,
@@ -32,7 +33,7 @@ const PROBATION_MS = 1_000
 
 export type TwoCodesDeps = Pick<
   RolloutDeps,
-  'hosts' | 'pools' | 'open' | 'mover' | 'releases' | 'slowTurns' | 'world'
+  'hosts' | 'pools' | 'open' | 'mover' | 'releases' | 'slowTurns' | 'pacing' | 'world'
 >
 
 interface TwoCodesInit {
@@ -77,6 +78,9 @@ export class TwoCodes {
   #unproven: readonly HostProcess[] = []
   #hasHeavyTasks = false
   #tasksSwitch: Promise<void> | undefined
+  /** See `#raiseShare`. */
+  #percentMax = 100
+  #raisingShare: Promise<void> | undefined
 
   constructor(deps: TwoCodesDeps, init: TwoCodesInit) {
     this.#deps = deps
@@ -110,7 +114,7 @@ export class TwoCodes {
   #percentOf(isCompared: boolean): number {
     if (!hasNewTasks(this.#init.plan, this.#stage) || isUndoing(this.#stage)) return 0
     if (this.#stage === 'task-share') return 100 / SHARE_DIVISOR
-    return isCompared ? 50 : 100
+    return Math.min(isCompared ? 50 : 100, Math.round(this.#percentMax))
   }
 
   /** The id of the trial while the new workers that it draws may belong in another process than the current one. */
@@ -190,14 +194,32 @@ export class TwoCodes {
     else if (stage !== 'tasks-first') await rollout.beforeAllWorkers()
     this.stop.throwIfStopped()
     this.#stage = stage
+    if (stage === 'tasks') this.#raisingShare ??= this.#raiseShare()
     const wait = plan.pace === 'prompt' ? undefined : rollout.moves.beginStage(this.stop)
     if (stage === 'share') return this.#moveFirstShare(first, wait)
     if (stage !== 'tasks-first') await this.#moveAllWorkers(wait)
     if (!hasNewTasks(plan, stage)) return
-    await this.#switchCopies()
+    await Promise.all([this.#switchCopies(), this.#raisingShare])
     if (this.observer) return
     this.#tasksSwitch ??= this.#untilTasksServe()
     await this.#tasksSwitch
+  }
+
+  /** Cold code needs several times the CPU for a request. So a busy node gives it the requests step by step. */
+  async #raiseShare(): Promise<void> {
+    const { pacing, world } = this.#deps
+    const { tasks, commands } = this.#init.config()
+    if (!pacing?.isBusy() || tasks.size + (commands?.size ?? 0) === 0) return
+    const isPaced = (): boolean =>
+      this.#stage === 'tasks' && !this.rollout.isUrgent && pacing.isOn()
+    if (!isPaced()) return
+    this.#percentMax = 100 / SHARE_DIVISOR
+    while (this.#percentMax < 100 && isPaced()) {
+      await sleep(world.clock, SHARE_STEP.ms)
+      this.#percentMax *= pacing.isBusy() ? SHARE_STEP.busy : SHARE_STEP.calm
+    }
+    this.#percentMax = 100
+    this.#init.announce()
   }
 
   async #switchCopies(): Promise<void> {

@@ -14,6 +14,7 @@ import { environmentForCode } from '../../config/environment.ts'
 import { DEV } from '../../config/running.ts'
 import type { CodeStart } from '../../config/schema/push.ts'
 import type { ChildMethods } from '../../host/control/child-ipc.ts'
+import { LowStart } from '../../programs/low-start.ts'
 import type { ResponseQuery } from '../../wire/rpc.ts'
 import type { StartDeps } from './code-images.ts'
 import { LoadOutcome } from './load-outcome.ts'
@@ -67,6 +68,7 @@ export class Child<Methods> {
   })
   readonly #program = this.ipc as unknown as Port<ProgramMethods>
   #process: ChildProcess | undefined
+  lowStart: LowStart | undefined
   /** The port that it listens on. 0 before it listens and after it has ended. */
   port = 0
   /** How it has ended. */
@@ -91,15 +93,15 @@ export class Child<Methods> {
       | undefined
   }
 
-  /** Starts the process. Resolves when it listens, and rejects when it does not. */
-  start(): Promise<void> {
+  /** Starts the process. Resolves when it listens, and rejects when it does not. `lowMs`: see `LowStart`. */
+  start(lowMs = 0): Promise<void> {
     const { role } = this.#init
     return new Promise((resolve, reject) => {
       const fail = (why: string): void => {
         late.cancel()
         reject(new AriesError('ARIES_E_NO_TARGET', `the new ${role} process ${why}`))
       }
-      const late = this.#world.clock.after(READY_TIMEOUT_MS, () => {
+      const late = this.#world.clock.after(lowMs + READY_TIMEOUT_MS, () => {
         this.kill()
         fail(`was not ready after ${READY_TIMEOUT_MS} ms`)
       })
@@ -114,6 +116,7 @@ export class Child<Methods> {
       })
       void this.#ended.promise.then(fail)
       this.#spawn()
+      if (lowMs > 0) this.lowStart = new LowStart(this.pid, lowMs)
     })
   }
 

@@ -37,7 +37,8 @@ export class HostWatch {
   /** Another round of `roundMs` has passed. */
   round(roundMs: number): void {
     for (const host of this.#hosts.all) {
-      if (host.port === 0) continue
+      // A host that loads at a low priority has no workers, and may wait long for a core.
+      if (host.port === 0 || host.lowStart?.isLow) continue
       host.silentMs += roundMs
       const { silentMs } = host
       if (host.isSilent) {

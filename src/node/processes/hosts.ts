@@ -9,6 +9,7 @@ import { HOST_PORTS_MAX } from '../../gossip/packet.ts'
 import type { HostSetup } from '../../host/control/child-ipc.ts'
 import type { HostMethods } from '../../host/main.ts'
 import { cheapestHost, isBusy } from '../../placement/host-balance.ts'
+import { lowStartMs } from '../../programs/low-start.ts'
 import type { HostAddress } from '../../wire/headers.ts'
 import type { ProcessInfo } from '../../wire/rpc.ts'
 import type { ApplicationLoad } from '../../worker/application.ts'
@@ -101,6 +102,7 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
       purpose: 'the workers of this node',
       startsOnDemand: init.startsOnDemand,
       place: () => init.setup(0),
+      warmUpMs: init.warmUpMs,
       onPortsChanged: events.changed,
     })
     this.#init = init
@@ -444,9 +446,10 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
   }
 
   /** Starts a process with all classes of the new code, for `promote`. Rejects when one does not load. */
-  begin(generation: number, loadTimeoutMs: number): Promise<HostProcess> {
-    return this.startNext(generation, (host) => {
-      const late = sleep(this.deps.world.clock, loadTimeoutMs).then(() => {
+  begin(generation: number, loadTimeoutMs: number, startsLow = false): Promise<HostProcess> {
+    const lowMs = startsLow ? lowStartMs() : 0
+    return this.startNext(generation, lowMs, (host) => {
+      const late = sleep(this.deps.world.clock, lowMs + loadTimeoutMs).then(() => {
         throw new Error(
           `the modules of the workers were not loaded after ${loadTimeoutMs} ms; check whether their top-level code hangs`,
         )
@@ -506,8 +509,8 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
     })
   }
 
-  protected override async launch(host: HostProcess): Promise<void> {
-    await super.launch(host)
+  protected override async launch(host: HostProcess, lowMs = 0): Promise<void> {
+    await super.launch(host, lowMs)
     host.tell('standby-hosts', { hosts: this.#standbyHosts })
   }
 
@@ -529,12 +532,13 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
 
   /** Workers open in the process from now on. */
   #admit(host: HostProcess): void {
+    host.lowStart?.end()
     if (this.#readLeaseMs !== undefined) host.renewReadLease(this.#readLeaseMs)
     this.quarantine.recordRunning(host)
   }
 
   protected override onSpare(host: HostProcess): void {
-    void host.rehearse()
+    void host.rehearse().then(() => host.lowStart?.end())
   }
 
   protected override get keepsSpare(): boolean {

@@ -3,6 +3,7 @@ import { sleep, type TimerHandle } from '../../base/world.ts'
 import { hasEntries } from '../../host/authors/module-graph.ts'
 import type { PoolSetup, PoolStats } from '../../host/control/child-ipc.ts'
 import type { PoolMethods } from '../../host/tasks/main.ts'
+import { lowStartMs } from '../../programs/low-start.ts'
 import type { StartDeps } from './code-images.ts'
 import { IDLE, type PoolEvents, PoolProcess } from './pool-process.ts'
 import { Supervisor } from './supervisor.ts'
@@ -55,6 +56,7 @@ export class Pools extends Supervisor<PoolMethods, PoolProcess> {
       purpose: 'the tasks of this node',
       startsOnDemand: init.mayRest,
       place: init.setup,
+      warmUpMs: init.warmUpMs,
       onPortsChanged: events.changed,
     })
     this.#init = init
@@ -102,9 +104,10 @@ export class Pools extends Supervisor<PoolMethods, PoolProcess> {
   }
 
   /** Starts a process with all tasks of the new code, for `replace`. Rejects when one does not load. */
-  begin(generation: number): Promise<PoolProcess> {
-    return this.startNext(generation, async (pool) => {
-      await pool.load(this.#nextLoad)
+  begin(generation: number, startsLow = false): Promise<PoolProcess> {
+    const lowMs = startsLow ? lowStartMs() : 0
+    return this.startNext(generation, lowMs, async (pool) => {
+      await pool.load({ ...this.#nextLoad, extraMs: lowMs })
       if (warmsUp() && !this.#init.mayRest) await pool.call('warm-up')
       this.#keepLoaded(pool)
     })

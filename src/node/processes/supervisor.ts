@@ -2,6 +2,7 @@ import { Backoff, type BackoffTimes } from '../../base/backoff.ts'
 import type { MemberCredentials } from '../../base/keys.ts'
 import { sleep, type TimerHandle } from '../../base/world.ts'
 import type { ChildMethods, ChildSetup } from '../../host/control/child-ipc.ts'
+import { lowStartMs } from '../../programs/low-start.ts'
 import type { ProcessInfo } from '../../wire/rpc.ts'
 import { ActivationListener } from './activation-listener.ts'
 import { type Child, READY_TIMEOUT_MS, type ServerProcess } from './child.ts'
@@ -27,6 +28,8 @@ interface ProcessKind {
   /** No process runs before one is needed. The node listens in its place, and connections wait there. */
   readonly startsOnDemand: boolean
   readonly place: () => Pick<ChildSetup, 'bind' | 'ports'>
+  /** How long other nodes can do the work of a process that starts. */
+  readonly warmUpMs: () => number
   /** The ports have changed and must be announced. */
   readonly onPortsChanged: () => void
 }
@@ -161,6 +164,7 @@ export abstract class Supervisor<Methods extends ChildMethods, P extends ServerP
   /** New work goes to that process from now on, unless it has ended meanwhile. */
   promote(process: P): void {
     if (!process.isUsable) return
+    process.lowStart?.end()
     const before = this.current
     this.current = process
     this.#isResting = false
@@ -209,9 +213,9 @@ export abstract class Supervisor<Methods extends ChildMethods, P extends ServerP
   }
 
   /** Starts the process and supervises it from now on. Resolves when it listens. */
-  protected launch(process: P): Promise<void> {
+  protected launch(process: P, lowMs = 0): Promise<void> {
     this.#all.add(process)
-    return process.start()
+    return process.start(lowMs)
   }
 
   /** Resolves when the first process is current, and rejects when none is in time. */
@@ -225,16 +229,21 @@ export abstract class Supervisor<Methods extends ChildMethods, P extends ServerP
   }
 
   /** Starts a process with new code, for `promote`. Rejects, and ends the process, if `load` rejects. */
-  protected async startNext(generation: number, load: (process: P) => Promise<void>): Promise<P> {
+  protected async startNext(
+    generation: number,
+    lowMs: number,
+    load: (process: P) => Promise<void>,
+  ): Promise<P> {
     if (this.isStopping) throw new Error('the node is stopping')
     const process = this.create(generation)
     try {
-      await this.launch(process)
+      await this.launch(process, lowMs)
       await load(process)
     } catch (error) {
       this.discard(process)
       throw error
     }
+    process.lowStart?.end()
     // Workers may move to it before it is the current one.
     this.#kind.onPortsChanged()
     return process
@@ -288,6 +297,8 @@ export abstract class Supervisor<Methods extends ChildMethods, P extends ServerP
     if (this.current === process) this.current = undefined
     if (this.spare === process) this.spare = undefined
     if (!this.current && !this.isStopping) this.#promoteAnother()
+    // Clients wait for a spare that is still starting.
+    if (!this.current) for (const other of this.#all) other.lowStart?.end()
     if (crash && !this.isStopping && !process.retiring) {
       const { role } = this.#kind
       const backoffMs = this.#backoff.delayMs(crash.ranMs)
@@ -312,11 +323,17 @@ export abstract class Supervisor<Methods extends ChildMethods, P extends ServerP
     this.promote(process)
   }
 
+  /** Nobody waits for a spare. Other nodes serve while this one starts, but its warm-up should end in its time. */
+  get #lowMs(): number {
+    if (this.current) return lowStartMs()
+    return this.#restarts === 0 ? Math.min(lowStartMs(), this.#kind.warmUpMs() / 2) : 0
+  }
+
   async #startAnother(): Promise<void> {
     this.#isStarting = true
     const process = this.create(this.generation)
     try {
-      await this.launch(process)
+      await this.launch(process, this.#lowMs)
       const loading = this.preload(process)
       if (loading) await loading
       this.#assign(process)

@@ -75,6 +75,7 @@ export class Node {
       images: { releases: this.#releases, bundle: nothing, settle: nothing, read: nothing },
       releases: { finish: nothing },
       waits: { begin: nothing },
+      pacing: { isBusy: () => node !== 'n2', isOn: () => true },
       failedTurns: new FailedTurns(realWorld.clock),
       slowTurns: new SlowTurnHistory(),
       migrations: () => member.follower.migrations,

@@ -105,12 +105,14 @@ export class Workers {
     return false
   }
 
-  moveInto(host: Process, id: WorkerId): Promise<void> {
-    return this.#alone(id, async () => {
-      await sleep(this.#world.random.next() * 300)
+  async moveInto(host: Process, id: WorkerId): Promise<{ stallMs: number }> {
+    const stallMs = this.#world.random.next() * 300
+    await this.#alone(id, async () => {
+      await sleep(stallMs)
       await this.#enter(host, id)
       this.counts.done++
     })
+    return { stallMs }
   }
 
   async tryInto(host: Process, id: WorkerId): Promise<AriesError | undefined> {

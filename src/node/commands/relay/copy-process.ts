@@ -6,6 +6,7 @@ import type { Address } from '../../../base/address.ts'
 import type { Outbox } from '../../../host/authors/printed.ts'
 import { argvOf, programProblem } from '../../../programs/launch.ts'
 import { listensBeyondLoopback } from '../../../programs/listeners.ts'
+import { lowStartMs } from '../../../programs/low-start.ts'
 import { ProcessTree } from '../../../programs/process-tree.ts'
 import { Program } from '../../../programs/program.ts'
 import { CopyOutput } from './copy-output.ts'
@@ -47,6 +48,7 @@ export class CopyProcess {
   readonly #deps: CopyProcessDeps
   readonly #start: CopyStart
   readonly #output: CopyOutput
+  readonly #lowMs: number
   readonly #over = new AbortController()
   /** It listens on more than loopback. */
   #isWide = false
@@ -60,6 +62,7 @@ export class CopyProcess {
     this.#deps = deps
     this.#start = start
     this.needsLease = start.needsLease === true
+    this.#lowMs = start.startsLow ? lowStartMs() : 0
     this.#output = new CopyOutput(deps.outbox, start)
     void this.#run()
       .catch((error: Error) => this.#fail(`could not be started: ${error.message}`))
@@ -153,7 +156,7 @@ export class CopyProcess {
     for (const name of Object.keys(own)) env[name] = withPort(env[name]!)
     const argv = argvOf(typeof command === 'string' ? command : command.map(withPort))
     // Hosts have the same score. Without it, they would all be killed before a copy that leaks.
-    const start = { argv, cwd, env, isKilledFirst: true, measuresWaiting: true }
+    const start = { argv, cwd, env, isKilledFirst: true, measuresWaiting: true, lowMs: this.#lowMs }
     return Program.start(start, (stream, chunks) => this.#output.read(stream, chunks))
   }
 
@@ -170,11 +173,13 @@ export class CopyProcess {
     const { signal } = this.#over
     if (this.#start.config.isBackground) {
       await sleep(BACKGROUND_READY_MS, undefined, { signal })
+      this.program!.lowStart.end()
       this.#isWorking = true
       return this.#deps.events.ready({ id: this.#start.id, host: '' })
     }
     const host = await this.#untilReady()
     signal.throwIfAborted()
+    this.program!.lowStart.end()
     const address = { host, port: this.port }
     this.address = address
     this.#deps.events.ready({ id: this.#start.id, host })
@@ -200,15 +205,16 @@ export class CopyProcess {
     const readiness = readinessOf(this.#start, this.port)
     const { signal } = this.#over
     const beganMs = performance.now()
+    const endMs = beganMs + this.#lowMs + startTimeoutMs
     for (let toldMs = beganMs; ;) {
-      const leftMs = beganMs + startTimeoutMs - performance.now()
+      const leftMs = endMs - performance.now()
       const { host, problem } = await readiness(Math.ceil(leftMs))
       if (host ?? problem) this.#judgePort(this.#isWide || (await listensBeyondLoopback(this.port)))
       if (host !== undefined) return host
       const why = async (): Promise<string> =>
         problem ?? whyNotListening(this.program!.pid, this.port)
       const nowMs = performance.now()
-      if (nowMs - beganMs >= startTimeoutMs)
+      if (nowMs >= endMs)
         this.#fail(`was not ready within ${startTimeoutMs} ms (startTimeoutMs): it ${await why()}`)
       else if (nowMs - toldMs >= DELAYED_MS) {
         toldMs = nowMs

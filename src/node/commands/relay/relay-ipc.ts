@@ -11,6 +11,8 @@ export interface CopyStart {
   readonly config: CommandConfig
   readonly env: NodeJS.ProcessEnv
   readonly startTimeoutMs: number
+  /** Other copies serve meanwhile, so it has a low priority until it is ready. */
+  readonly startsLow?: boolean
   readonly probe: ProbeTerms
   /** It is the first copy of its seat with code that may be refused. */
   readonly isNew: boolean
