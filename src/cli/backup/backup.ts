@@ -26,7 +26,7 @@ export async function backup(options: BackupOptions): Promise<void> {
   if (destinations.length === 0)
     throw new AriesError(
       'ARIES_E_USAGE',
-      'this command is for a project that `aries setup` has given a machine; docs/guides/storage.md has the backups of other clusters',
+      'this command is for a project that `aries setup` has given a machine; for the workers of other clusters, use `aries checkpoint`, and see docs/guides/storage.md',
     )
   const ssh = await livingMachine(destinations)
   const passphrase = await readSecret('passphrase', { isNew: true })
