@@ -225,7 +225,13 @@ t.test('routes give the same results as those of nginx', { skip }, async (t) => 
       ],
       backends: { a: { upstreams: [a.url] }, b: { upstreams: [b.url] } },
       routes: [
-        { listener: 'inner', host: ['one.test', 'two.test'], path: '/*', backend: 'b' },
+        {
+          listener: 'inner',
+          host: ['one.test', 'two.test'],
+          path: '/*',
+          backend: 'b',
+          public: true,
+        },
         { listener: 'inner', path: '/*', redirect: 'https://{host}/*', anyHost: true },
         { path: ['/ws', '/ws/*', { regex: '^/api/[1-9]\\d*/' }], backend: 'b' },
         { path: { regex: '^/v(\\d)/(.*)' }, rewrite: '/$2/$1', backend: 'b' },
