@@ -29,8 +29,8 @@ const SLOW_START_MIN = 0.1
 /** Requests in the moving means of `RouteHistory`. */
 const HISTORY_SAMPLES = 10
 
-/** The price of the way to a copy on another machine, beside the latency of the route without a queue. */
-const HOP_MS = 0.5
+/** The price of the way to a copy on another machine. It takes CPU of the own machine, so each request there pays it, too. */
+const HOP_MS = 1
 /** With more, a request would wait behind another one while a copy is idle. */
 const HOP_FACTOR_MAX = 2
 /** One of so many requests pays no price for the hop, so that the speed of the other machines stays known. */
@@ -526,7 +526,9 @@ export class RequestChooser {
   #hopFactor(machine: Machine, home: Machine, history: RouteHistory): number {
     if (history.isSticky || history.choices % FREE_HOP_CHOICES === 0) return 1
     if (home.seemsSlowerThan(machine) || !home.slots.some((slot) => this.isHealthy(slot))) return 1
-    return Math.min(1 + HOP_MS / Math.exp(history.latency.logMean), HOP_FACTOR_MAX)
+    let requests = 1
+    for (const slot of home.slots) requests += this.loads.ofFront(slot)
+    return Math.min(1 + (HOP_MS * requests) / history.latency.meanMs, HOP_FACTOR_MAX)
   }
 
   /** The cost without cached parts. */

@@ -24,16 +24,21 @@ interface Situation {
   readonly isSticky?: boolean
 }
 
-/** Returns the own machine's share of the requests, and their mean latency. */
-function run(situation: Situation, hasPrice = true): { share: number; meanMs: number } {
-  const { everyMs, ownMs, otherMs = ownMs, ownFails = false, isSticky = false } = situation
+function chooserAt(home: number, hasPrice = true): RequestChooser {
   const limits = { candidates: 64, inFlightMax: 512 }
   const chooser = new RequestChooser({ random: seededRandom(1) }, { capacity: 3 }, limits)
   const machines = Array.from(SLOTS, (slot) => Object.assign(new Machine(), { slots: [slot] }))
   for (const [slot, machine] of machines.entries()) {
-    if (hasPrice && slot > 0) machine.home = machines[0]
+    if (hasPrice && slot !== home) machine.home = machines[home]
     chooser.setMachine(slot, machine)
   }
+  return chooser
+}
+
+/** Returns the own machine's share of the requests, and their mean latency. */
+function run(situation: Situation, hasPrice = true): { share: number; meanMs: number } {
+  const { everyMs, ownMs, otherMs = ownMs, ownFails = false, isSticky = false } = situation
+  const chooser = chooserAt(0, hasPrice)
   const history = Object.assign(new RouteHistory(), { isSticky })
   const random = seededRandom(2)
   const freeMs = [0, 0, 0]
@@ -90,6 +95,33 @@ await t.test('an own machine that is slower or fails is not preferred', async (t
       t.ok(more < 0.03, `${more} more of the requests in ${JSON.stringify(situation)}`)
     }
   }
+})
+
+await t.test('fronts whose machines are equally full keep most requests at home', async (t) => {
+  const random = seededRandom(3)
+  const fronts = Array.from(SLOTS, (home) => ({
+    home,
+    chooser: chooserAt(home),
+    history: new RouteHistory(),
+  }))
+  const freeMs = [0, 0, 0]
+  const send = (front: (typeof fronts)[number], nowMs: number) => {
+    const request = balancedRequest(front.history)
+    const slot = front.chooser.choose(SLOTS, SLOTS.length, request, nowMs)
+    front.chooser.sent(slot, request, nowMs)
+    freeMs[slot] = Math.max(freeMs[slot]!, nowMs) + 0.6 * (0.5 + random.next())
+    return { front, slot, request, endMs: freeMs[slot] + (slot === front.home ? 0 : HOP_MS) }
+  }
+  const flying = fronts.flatMap((front) => Array.from({ length: 32 }, () => send(front, 0)))
+  let own = 0
+  for (let i = 0; i < REQUESTS; i++) {
+    const { front, slot, request, endMs } = flying.sort((a, b) => a.endMs - b.endMs).shift()!
+    front.chooser.answered(slot, request, endMs)
+    front.chooser.done(slot)
+    own += Number(slot === front.home)
+    flying.push(send(front, endMs))
+  }
+  t.ok(own / REQUESTS > 0.6, `${own} of ${REQUESTS}`)
 })
 
 await t.test('sticky clients are spread', async (t) => {
