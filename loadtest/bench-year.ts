@@ -42,6 +42,8 @@ const PAUSE_MS_MAX = 3_000
 const PROBATION_WATCH_MS = 150_000
 /** Each relapse doubles the pause, so this many probations come before a person's repair. */
 const PROBATIONS = 3
+/** Full cores would not show that a rate is too high. */
+const BUSY_PERCENT_MAX = 90
 
 interface Options extends RunOptions {
   readonly events?: readonly EventName[]
@@ -161,6 +163,7 @@ function refuse(message: string): never {
 function prepare(options: Options) {
   const { json, seed, rounds, cases, events, programs = PROGRAM_NAMES, rate, trial } = options
   const busy = rate === undefined ? options.busy : undefined
+  if (options.busy > BUSY_PERCENT_MAX) refuse(`--busy must be at most ${BUSY_PERCENT_MAX}`)
   try {
     const wanted = { seed, rounds, cases, programs, busy, rate, trial }
     const { plan, ...earlier } = readFigures(json, wanted)

@@ -1,14 +1,12 @@
 /** The steady load on all programs, and what it has suffered. */
-import { setTimeout as sleep } from 'node:timers/promises'
 import { OpenLoop } from '../../test/helpers/load.ts'
 import { clock, consumer } from './background.ts'
 import { rooms, socketIo, tcp } from './connections.ts'
+import { awaitRoom } from './cores.ts'
 import { Meter } from './meter.ts'
 import { accounts, orders, type Program, reminders, site, stateless, streams } from './requests.ts'
 import type { Upstream } from './upstream.ts'
 import type { Harm, ProgramName } from './year.ts'
-
-const START_GAP_MS = 1_500
 
 type Start = (meter: Meter, upstream: Upstream) => Program
 
@@ -32,6 +30,9 @@ const PROGRAMS: Record<ProgramName, readonly [number, Start]> = {
 /** The work of these programs does not grow with the rate. */
 const FIXED: readonly ProgramName[] = ['consumer', 'clock', 'streams']
 
+const perSecondOf = (name: ProgramName, rate: number): number =>
+  PROGRAMS[name][0] * (FIXED.includes(name) ? 1 : rate)
+
 interface Running {
   readonly name: ProgramName
   readonly meter: Meter
@@ -44,6 +45,11 @@ export type Harms = ReadonlyMap<ProgramName, Harm>
 
 export class Clients {
   readonly #running: Running[] = []
+  readonly #firstRate: number
+
+  constructor(firstRate: number) {
+    this.#firstRate = firstRate
+  }
 
   /** One program after another, because all would load their code and open their workers on the same cores. */
   async start(names: readonly ProgramName[], upstream: Upstream, note: (text: string) => void) {
@@ -51,23 +57,26 @@ export class Clients {
     for (const name of names.toSorted(
       (a, b) => Number(b === 'streams') - Number(a === 'streams'),
     )) {
-      const [perSecond, start] = PROGRAMS[name]
+      await awaitRoom()
+      const [, start] = PROGRAMS[name]
+      const perSecond = perSecondOf(name, this.#firstRate)
       const meter = new Meter(perSecond, (text) => note(`${name}: ${text}`))
       const program = start(meter, upstream)
       let pieces = 0
       const work = () => program.work(++pieces)
       const loop = new OpenLoop(perSecond, work).start()
       this.#running.push({ name, meter, program, work, loop })
-      await sleep(START_GAP_MS)
     }
   }
 
   /** Multiplies the work of the table. */
   setRate(rate: number): void {
-    for (const each of this.#running.filter(({ name }) => !FIXED.includes(name))) {
-      each.meter.perSecond = rate * PROGRAMS[each.name][0]
+    for (const each of this.#running) {
+      const perSecond = perSecondOf(each.name, rate)
+      if (perSecond === each.meter.perSecond) continue
+      each.meter.perSecond = perSecond
       void each.loop.stop()
-      each.loop = new OpenLoop(each.meter.perSecond, each.work).start()
+      each.loop = new OpenLoop(perSecond, each.work).start()
     }
   }
 

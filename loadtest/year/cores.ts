@@ -1,13 +1,17 @@
 /** How busy the cores are, and the rate of requests that makes them as busy as a run wants them. */
 import { type CpuInfo, cpus } from 'node:os'
+import { setTimeout as sleep } from 'node:timers/promises'
 
 type Cores = readonly Pick<CpuInfo, 'times'>[]
 
 /** The cores may be so much busier than wanted. */
 export const EXCESS_PERCENT_MAX = 6
+/** With fewer requests, a single late one would weigh too much. */
+export const RATE_MIN = 0.5
 /** A guess of what one more unit of the rate adds. */
 const FIRST_SLOPE_PERCENT = 12
 const TRIES_MAX = 12
+const ROOM = { busyPercentMax: 85, lookMs: 1_000, looksMax: 15 }
 
 /** Takes two results of `os.cpus()`. */
 export function busyPercentBetween(before: Cores, after: Cores): number {
@@ -26,8 +30,15 @@ export async function busyPercentDuring(work: Promise<unknown>): Promise<number>
   return busyPercentBetween(before, cpus())
 }
 
+/** Waits until the cores are not full, but only for a while. */
+export async function awaitRoom(): Promise<void> {
+  for (let looks = 0; looks < ROOM.looksMax; looks++) {
+    if ((await busyPercentDuring(sleep(ROOM.lookMs))) <= ROOM.busyPercentMax) return
+  }
+}
+
 /**
- * Resolves with the last rate that it has tried, which is at least 1. It aims above `wantedPercent`, because processes need
+ * Resolves with the last rate that it has tried, which is at least `RATE_MIN`. It aims above `wantedPercent`, because processes need
  * less when they have run for a while.
  */
 export async function findRate(
@@ -35,17 +46,19 @@ export async function findRate(
   busyPercentAt: (rate: number) => Promise<number>,
 ): Promise<number> {
   const aim = wantedPercent + EXCESS_PERCENT_MAX / 2
-  const base = await busyPercentAt(1)
-  let [rate, busy] = [1, base]
+  const base = await busyPercentAt(RATE_MIN)
+  let [rate, busy] = [RATE_MIN, base]
   for (let tries = 1; tries < TRIES_MAX; tries++) {
-    const mayExceed = rate === 1 || tries > TRIES_MAX / 2
+    const mayExceed = rate === RATE_MIN || tries > TRIES_MAX / 2
     if (busy > wantedPercent && (mayExceed || busy <= wantedPercent + EXCESS_PERCENT_MAX))
       return rate
     // Further requests cost less than the first, because they share wake-ups and commits.
     const slope =
-      rate > 1 && busy > base ? (0.75 * (busy - base)) / (rate - 1) : FIRST_SLOPE_PERCENT
-    const next = Math.min(rate + (aim - busy) / slope, 3 * rate)
-    rate = Math.max(1, Math.round(10 * next) / 10)
+      rate > RATE_MIN && busy > base
+        ? (0.75 * (busy - base)) / (rate - RATE_MIN)
+        : FIRST_SLOPE_PERCENT
+    const next = Math.min(rate + (aim - busy) / slope, 4 * rate)
+    rate = Math.max(RATE_MIN, Math.round(10 * next) / 10)
     busy = await busyPercentAt(rate)
   }
   throw new Error(`no rate keeps the cores ${wantedPercent} % busy`)

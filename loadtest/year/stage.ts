@@ -9,7 +9,7 @@ import { enterOwnNetwork } from '../own-network.ts'
 import { progress } from '../report.ts'
 import { Clients, type Harms } from './clients.ts'
 import { Cluster } from './cluster.ts'
-import { busyPercentDuring, EXCESS_PERCENT_MAX, findRate } from './cores.ts'
+import { busyPercentDuring, EXCESS_PERCENT_MAX, findRate, RATE_MIN } from './cores.ts'
 import { startUpstream } from './upstream.ts'
 import type { ProgramName } from './year.ts'
 
@@ -85,20 +85,20 @@ export async function onStage(
 }
 
 /** Leaves the clients at the rate of the whole run. */
-async function setLoad(clients: Clients, { busy, rate = 1 }: Conditions): Promise<void> {
-  if (busy === undefined) return clients.setRate(rate)
+async function setLoad(clients: Clients, busy: number): Promise<void> {
   await findRate(busy, async (tried) => {
     clients.setRate(tried)
     await sleep(RATE_MS.settling)
     const percent = await busyPercentDuring(sleep(RATE_MS.measured))
     progress(`--rate ${tried}: ${clients.perSecond} pieces of work a second, ${percent} % busy`)
-    if (tried === 1 && percent > busy + EXCESS_PERCENT_MAX)
+    if (tried === RATE_MIN && percent > busy + EXCESS_PERCENT_MAX)
       progress(`warning: the machine is not calm, or too small for --busy ${busy}`)
     return percent
   })
 }
 
 async function perform(conditions: Conditions, folder: string, faults: string[], act: Act) {
+  const { programs, busy, rate = 1, trial } = conditions
   await using stack = new AsyncDisposableStack()
   for (const signal of ['SIGINT', 'SIGTERM']) {
     // The terminal and the process outside of this network both send the signal.
@@ -107,14 +107,17 @@ async function perform(conditions: Conditions, folder: string, faults: string[],
       () => stack.disposed || void stack.disposeAsync().then(() => process.exit(1)),
     )
   }
-  const cluster = stack.adopt(await Cluster.create(folder, conditions.trial), (each) => each.stop())
+  const cluster = stack.adopt(await Cluster.create(folder, trial), (each) => each.stop())
   const upstream = stack.adopt(await startUpstream(), (each) => each.stop())
   progress('setting up PostgreSQL and three machines')
   await cluster.start()
-  const clients = stack.adopt(new Clients(), (each) => each.stop())
-  await clients.start(conditions.programs, upstream, (text) => cluster.note(text))
+  const clients = stack.adopt(new Clients(busy === undefined ? rate : RATE_MIN), (each) =>
+    each.stop(),
+  )
+  await clients.start(programs, upstream, (text) => cluster.note(text))
+  await awaitHealing(clients)
   await clients.awaitFullLoad()
-  await setLoad(clients, conditions)
+  if (busy !== undefined) await setLoad(clients, busy)
   if (await awaitHealing(clients)) throw new Error('the clients suffer without an event')
   await act({ cluster, clients, faults })
   progress('looking for each write')

@@ -219,13 +219,13 @@ t.test('the busy share counts all cores, and only the time between two readings'
   t.equal(busyPercentBetween(before, [core(9_800, 200, 0), core(300, 0, 9_700)]), 65)
 })
 
-t.test('the rate keeps the cores a little busier than wanted, and is never below 1', async (t) => {
+t.test('the rate keeps the cores a little busier than wanted, and has a floor', async (t) => {
   for (const slope of [3, 12, 40]) {
     const busyAt = (rate: number) => Math.min(100, 30 + slope * rate ** 0.8)
     const busy = busyAt(await findRate(85, async (rate) => busyAt(rate)))
     t.ok(busy > 85 && busy <= 91, `${busy} %`)
   }
-  t.equal(await findRate(60, async () => 90), 1)
+  t.equal(await findRate(60, async () => 90), 0.5)
   await t.rejects(
     findRate(60, async () => 50),
     /no rate keeps the cores 60 % busy/,
