@@ -38,7 +38,7 @@ export interface AutoCopiesDeps {
 interface Scaled {
   readonly scaler: CopyScaler
   readonly file: string
-  saved?: number
+  saved: number | undefined
   probe?: { readonly sentMs: number; tookMs?: number; readonly earlierMs: number | undefined }
   probes: number
 }
@@ -75,7 +75,9 @@ export class AutoCopies {
         ...earlier.map(({ seats }) => seats.filter(({ isReady }) => isReady).length),
       )
       const scale = running > 0 ? { copies: running } : this.#read(file)
-      return { scaler: new CopyScaler(scale), file, probes: 0 }
+      // Copies that have just started would overwrite the saved memory with too little, or none.
+      const saved = running > 0 ? undefined : scale.copies
+      return { scaler: new CopyScaler(scale), file, saved, probes: 0 }
     })
     return Math.min(scaler.copies, code.config.copiesMax ?? COPIES_MAX)
   }
