@@ -35,6 +35,7 @@ export function figureFiles(folder = join(ROOT, 'docs/figures')): GeneratedFile[
     filled('docs/results/comparison.md', {
       site: site.table,
       commands: plainTables(folder, 'commands'),
+      idle: plainTables(folder, 'idle'),
       peers: peersParts(folder),
       others: otherParts(folder),
     }),

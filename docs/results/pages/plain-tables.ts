@@ -132,6 +132,7 @@ const COLUMNS = {
     restarts: 'restarts so far',
     most: 'of one process',
   },
+  idle: { part: 'part', processes: 'processes', memoryMb: 'MiB (PSS)', percent: '% of a core' },
   scaling: { kind: 'route', nodes: 'nodes', perSecond: 'requests a second', times: '× one node' },
   troubles: {
     trouble: 'trouble',
