@@ -190,6 +190,7 @@ function drained(): {
       if (moving) throw new AriesError('ARIES_E_MOVE_REFUSED', 'it is already moving')
       moves++
       open.delete(id)
+      return { to: 'n2' }
     },
   }
   const deps = {

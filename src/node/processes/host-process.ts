@@ -298,8 +298,8 @@ export class HostProcess extends ServerProcess<HostMethods> {
     return this.port !== 0 && this.#arriving.has(formatWorkerId(id))
   }
 
-  override async start(): Promise<void> {
-    await super.start()
+  override async start(lowMs?: number): Promise<void> {
+    await super.start(lowMs)
     if (this.#hasOwnGroup) this.#group = this.pid
     this.silentMs = 0
     this.pipe

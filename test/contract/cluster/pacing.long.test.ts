@@ -46,8 +46,8 @@ const app = await ScriptedCluster.start(t, {
   nodes: 2,
   workers: { busy: WORKER },
   tasks: ['page'],
-  routes: [{ path: '/command', command, readyPath: '/' }],
-  config: { pool: { threads: 1 } },
+  routes: [{ path: '/command', backend: 'server' }],
+  config: { backends: { server: { command, readyPath: '/' } }, pool: { threads: 1 } },
   before: (folder) => {
     const write = (name: string, code: string): void =>
       writeFileSync(join(folder, name), `import { note, task } from './scripted.mjs'\n${code}`)
