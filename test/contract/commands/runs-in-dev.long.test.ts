@@ -41,7 +41,8 @@ const config = join(cwd, 'config/aries.yaml')
 const run = (...args: string[]) => aries(args, { cwd })
 
 /** The different answers of the commands that change a cluster. */
-async function answersTo(which: string): Promise<string[]> {
+async function answersTo(meant: 'dev' | 'machines'): Promise<string[]> {
+  const which = meant === 'dev' ? '--dev' : '--remote'
   const answers = await Promise.all([
     run('run', which, '--', 'true'),
     run('move', 'slow/all', 'n1', which),
@@ -62,7 +63,7 @@ async function answersTo(which: string): Promise<string[]> {
   return [...new Set(answers.map(({ code, stderr }) => `${code} ${stderr}`))]
 }
 
-t.match((await answersTo('--dev')).join('|'), /^2 [^|]*needs a running `aries dev`[^|]*$/)
+t.match((await answersTo('dev')).join('|'), /^2 [^|]*needs a running `aries dev`[^|]*$/)
 const dev = startDev(t, config, cwd)
 await untilReady(dev)
 
@@ -73,7 +74,7 @@ await t.test('`aries dev` runs schedules and commands', async (t) => {
     stdout: /slow\.mjs/,
     stderr: /shop of aries dev/,
   })
-  t.match((await answersTo('--remote')).join('|'), /^2 [^|]*would reach `aries dev`[^|]*$/)
+  t.match((await answersTo('machines')).join('|'), /^2 [^|]*would reach `aries dev`[^|]*$/)
 })
 
 await t.test(
