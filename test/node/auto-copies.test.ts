@@ -32,10 +32,13 @@ class TestNode {
   downloads = 0
   cut = 0
   readonly #folder: string
+  readonly #probeMs: number | undefined
   #version = 0
   #generation = 1
 
-  constructor(t: Test, settings: object = { copies: 'auto' }) {
+  /** `probeMs`: how long a connection waits until the program takes it. Without it, the program gets no probes. */
+  constructor(t: Test, settings: object = { copies: 'auto' }, probeMs?: number) {
+    this.#probeMs = probeMs
     const { clock, running } = this
     this.#folder = t.testdir()
     this.config = this.configOf(settings)
@@ -56,10 +59,12 @@ class TestNode {
       memoryBytes: running.size * COPY_BYTES,
       memoryBytesMax: this.memoryBytesMax,
     })
+    const knock = () =>
+      new Promise<'answered'>((resolve) => clock.after(probeMs!, () => resolve('answered')))
     this.copies = new Copies(
       {
         runner,
-        auto: new AutoCopies({ machine, knock: async () => 'answered', clock, log }),
+        auto: new AutoCopies({ machine, knock, clock, log }),
         untilAnswer: async () => {},
         finishTime: new FinishTime(clock, () => FINISH_TIMEOUT_MS),
         clock,
@@ -83,7 +88,8 @@ class TestNode {
     const jobs = { output: `${this.#folder}/jobs` }
     return {
       commands: new Map([['web', web]]),
-      routes: [],
+      routes: this.#probeMs === undefined ? [] : [{ path: '/*', upstreams: [], program: web }],
+      front: { responseTimeoutMs: 60_000 },
       listeners: [],
       health: {},
       jobs,
@@ -133,7 +139,10 @@ class TestNode {
         ...(!this.isFrontOld && { traffic: { web } }),
       })
       this.#version = list.version
-      this.clock.runUntil(this.clock.nowMs() + 500)
+      // The answer to a probe is a promise, which settles only between the steps.
+      const stepMs = this.#probeMs === undefined ? 500 : 2
+      for (let ms = 0; ms < 500; ms += stepMs)
+        await Promise.resolve(this.clock.runUntil(this.clock.nowMs() + stepMs))
     }
   }
 
@@ -233,3 +242,15 @@ await t.test('a full copy beside an idle core is reported, and `auto` keeps it',
   await node.pass(2)
   t.same([node.ready, node.starts], [2, 2])
 })
+
+await t.test(
+  'a copy that has been full since its start is reported, if it has a queue',
+  async (t) => {
+    for (const probeMs of [0, 140]) {
+      const node = new TestNode(t, { copies: 1 }, probeMs)
+      node.clients = 8
+      await node.pass(40)
+      t.equal(node.copies.infos[0]!.isFull === true, probeMs > 0)
+    }
+  },
+)

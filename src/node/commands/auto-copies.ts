@@ -35,13 +35,18 @@ export interface AutoCopiesDeps {
   readonly log: Logger
 }
 
-interface Scaled {
-  readonly scaler: CopyScaler
-  readonly file: string
-  saved: number | undefined
+interface Probed {
   probe?: { readonly sentMs: number; tookMs?: number; readonly earlierMs: number | undefined }
   probes: number
 }
+
+interface Scaled extends Probed {
+  readonly scaler: CopyScaler
+  readonly file: string
+  saved: number | undefined
+}
+
+type Facts = DemandFacts & { readonly ready: readonly Seat[] }
 
 interface Round {
   /** The accepted code, and all code that has copies. */
@@ -57,7 +62,7 @@ export class AutoCopies {
   readonly #deps: AutoCopiesDeps
   /** By command, through all deploys. */
   readonly #scaled = new Map<string, Scaled>()
-  readonly #fixed = new WeakMap<CommandCode, CopyDemand>()
+  readonly #fixed = new WeakMap<CommandCode, Probed & { readonly demand: CopyDemand }>()
   /** The memory that saved numbers have claimed. Their copies start together, so none of it is in use yet. */
   #claimedBytes = 0
 
@@ -84,9 +89,12 @@ export class AutoCopies {
 
   /** Whether requests wait for its fixed number of copies, beside an idle core. */
   isFull(code: CommandCode): boolean {
-    const waitingMs = this.#fixed.get(code)?.waitingMs ?? 0
+    return (this.#fixed.get(code)?.demand.waitingMs ?? 0) >= FULL_MS && this.#hasIdleCore
+  }
+
+  get #hasIdleCore(): boolean {
     const { cores = 0, cpu = 0 } = this.#deps.machine() ?? {}
-    return waitingMs >= FULL_MS && cores - cpu >= 0.5
+    return cores - cpu >= 0.5
   }
 
   /** Whether the copies that its scaler gives up may take any time for their responses, because nothing needs their memory. */
@@ -108,22 +116,25 @@ export class AutoCopies {
       const scaled = code.isAuto ? this.#scaled.get(code.name) : undefined
       const ready = code.seats.filter(({ isReady, isWanted }) => isReady && isWanted)
       const cpu = ready.reduce((sum, { info }) => sum + (info.cpu ?? 0), 0)
-      const facts = traffic && !isHeld ? { traffic, copies: ready.length, cpu } : undefined
-      if (scaled && facts) this.#scale(ms, code, scaled, { ...facts, ready }, round)
+      const facts = traffic && !isHeld ? { traffic, copies: ready.length, cpu, ready } : undefined
+      if (scaled && facts) this.#scale(ms, code, scaled, facts, round)
       else if (scaled) scaled.scaler.hold()
-      if (!scaled && facts && code.config.lifecycle !== 'stop-first')
-        this.#fixed.getOrInsertComputed(code, () => new CopyDemand()).add(ms, facts)
+      if (!scaled && facts && code.config.lifecycle !== 'stop-first') this.#watch(ms, code, facts)
       else this.#fixed.delete(code)
     }
   }
 
-  #scale(
-    ms: number,
-    code: CommandCode,
-    scaled: Scaled,
-    facts: DemandFacts & { readonly ready: readonly Seat[] },
-    round: Round,
-  ): void {
+  /** Only a probe finds a queue that is as old as the copies, as after a push under load. */
+  #watch(ms: number, code: CommandCode, facts: Facts): void {
+    const fixed = this.#fixed.getOrInsertComputed(code, () => ({
+      demand: new CopyDemand(),
+      probes: 0,
+    }))
+    const probeMs = this.#hasIdleCore ? this.#probe(code, fixed, facts) : undefined
+    fixed.demand.add(ms, { ...facts, probeMs })
+  }
+
+  #scale(ms: number, code: CommandCode, scaled: Scaled, facts: Facts, round: Round): void {
     const machine = this.#deps.machine()
     if (!machine) return
     const { scaler } = scaled
@@ -179,9 +190,9 @@ export class AutoCopies {
   }
 
   /** A connection without a request waits in the same queue as requests, but runs no handler. */
-  #probe(code: CommandCode, scaled: Scaled, facts: DemandFacts & { ready: readonly Seat[] }) {
+  #probe(code: CommandCode, probed: Probed, facts: Facts) {
     const { clock, knock } = this.#deps
-    const { probe } = scaled
+    const { probe } = probed
     const { ready, traffic } = facts
     const nowMs = clock.nowMs()
     const open = traffic.reduce((sum, each) => sum + each.open, 0)
@@ -190,10 +201,10 @@ export class AutoCopies {
       return isAsked ? Math.max(probe.earlierMs ?? 0, nowMs - probe.sentMs) : undefined
     if (!isAsked) return undefined
     if (probe && nowMs - probe.sentMs < PROBE_MS) return probe.tookMs
-    const { host, port, gone } = ready[scaled.probes++ % ready.length]!.copy!
+    const { host, port, gone } = ready[probed.probes++ % ready.length]!.copy!
     const isRecent = probe !== undefined && nowMs - probe.sentMs - probe.tookMs! < 2 * PROBE_MS
-    const next: Scaled['probe'] = { sentMs: nowMs, earlierMs: isRecent ? probe.tookMs : undefined }
-    scaled.probe = next
+    const next: Probed['probe'] = { sentMs: nowMs, earlierMs: isRecent ? probe.tookMs : undefined }
+    probed.probe = next
     // Each probe has its own signal, which takes its listener with it.
     void knock(
       { host, port, sendProxy: code.probe.sendProxy },
