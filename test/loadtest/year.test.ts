@@ -1,7 +1,7 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import t from 'tap'
-import { originOfYear, wholeYear } from '../../docs/results/pages/year.ts'
+import { originOfYear, verdictOf, wholeYear } from '../../docs/results/pages/year.ts'
 import { faultsOfRecords } from '../../loadtest/year/background.ts'
 import { talking } from '../../loadtest/year/connections.ts'
 import { busyPercentBetween, findRate } from '../../loadtest/year/cores.ts'
@@ -137,10 +137,23 @@ t.test('the page names the commits and what is missing, and needs each row', asy
     return originOfYear(wholeYear(folder))
   }
   const origin = publish(TURNS.filter(({ event }) => event !== 'calm'))
-  t.match(origin, /--seed 7 .* 2 at commit `aaa` on Z80; \d+ at commit `bbb` on Z80/)
+  t.match(
+    origin,
+    /--seed 7 --rounds 3 --busy 60.* 2 at commit `aaa` on Z80; \d+ at commit `bbb` on Z80/,
+  )
   t.match(origin, /missing: 3 of `calm`.* followed 1 of the plays.* push: it fails/)
   t.notMatch(publish(TURNS), /missing/)
   t.throws(() => publish(TURNS.filter(({ event }) => event !== 'sick')), /lacks rows/)
+})
+
+t.test('the page names who misses five nines, and the costliest row of each program', async (t) => {
+  const plays = [
+    play(1, 'push', { clock: harm(4), tcp: harm(0.1) }),
+    play(1, 'crash', { clock: harm(1), tcp: harm(1) }),
+  ]
+  const [verdict, rows] = verdictOf(plays)
+  t.match(verdict, 'more than 315 s: `clock`.')
+  t.equal(rows, '- `crash`: 12 s for `tcp`\n- `push`: 400 s for `clock`')
 })
 
 t.test('a case that was drawn twice counts once', async (t) => {

@@ -1,7 +1,11 @@
 /** The results of the benchmark `year`. */
 
 import { spreadOf, withSpread } from '../../../loadtest/rounds.ts'
+import { addedLines, filesOfSetUp } from '../../../loadtest/year/files.ts'
 import {
+  EVENT_NAMES,
+  FIVE_NINES_SECONDS,
+  meanOf,
   type Play,
   PROGRAM_NAMES,
   type ProgramName,
@@ -10,9 +14,11 @@ import {
   tableOf,
   titleOf,
   unplayedOf,
+  WEIGHTS,
+  yearSecondsOf,
 } from '../../../loadtest/year/year.ts'
 import { figuresTable } from '../../reference/pages/markdown.ts'
-import { originsOf, type Published, Results } from './published.ts'
+import { originsOf, type Published, Results, rangeOf } from './published.ts'
 
 /** `year.json`, which needs all columns, and a play of each row that counts. */
 export function wholeYear(folder: string): Published<Play> {
@@ -33,18 +39,60 @@ export const programsOf = ({ setup }: Published<Play>): ProgramName[] =>
 /** Several runs may have filled the file, so its last command says too little. */
 export function originOfYear(report: Published<Play>): string {
   const { rows, rounds, setup = {} } = report
-  const { seed, missing, earlierFaults } = setup
+  const { seed, busy, missing, earlierFaults } = setup
   const origins = Map.groupBy(rows, ({ commit, cpu }) => `at commit \`${commit}\` on ${cpu}`)
   const unaudited = rows.filter(({ isAudited }) => !isAudited).length
+  const range = (key: 'perSecond' | 'calmBusyPercent'): string =>
+    rangeOf(
+      rows.map((play) => play[key] ?? 0),
+      0,
+    )
   const sentences = [
     `Plays: ${Array.from(origins, ([origin, { length }]) => `${length} ${origin}`).join('; ')}.`,
+    busy &&
+      `The clients ask for ${range('perSecond')} pieces of work a second, and the cores are ${range('calmBusyPercent')} % busy between the events.`,
     missing && `**These plays are missing: ${missing}.**`,
     unaudited > 0 && `No search for lost writes has followed ${unaudited} of the plays.`,
     earlierFaults && `**Earlier runs had faults:** ${earlierFaults.replaceAll('\n', '; ')}.`,
     report.note,
   ]
-  const command = `npm run bench -- year --seed ${seed} --rounds ${rounds}`
+  const command = `npm run bench -- year --seed ${seed} --rounds ${rounds}${busy ? ` --busy ${busy}` : ''}`
   return originsOf([{ ...report, command, note: sentences.filter(Boolean).join(' ') }])
+}
+
+/** Who misses five nines, and the row that costs each program most. */
+export function verdictOf(
+  plays: readonly Play[],
+  programs: readonly ProgramName[] = PROGRAM_NAMES,
+): string[] {
+  const misses = programs.filter((name) => yearSecondsOf(plays, name) > FIVE_NINES_SECONDS)
+  const verdict =
+    misses.length === 0
+      ? `Each program has less than ${FIVE_NINES_SECONDS} s.`
+      : `These programs have more than ${FIVE_NINES_SECONDS} s: \`${misses.join('`, `')}\`.`
+  const worst = programs
+    .map((name) => {
+      const rows = EVENT_NAMES.map((event) => {
+        return { name, event, seconds: WEIGHTS[event] * meanOf(plays, event, name).outageSeconds }
+      })
+      return rows.reduce((a, b) => (b.seconds > a.seconds ? b : a))
+    })
+    .filter(({ seconds }) => seconds > 0)
+  const lines = Array.from(
+    Map.groupBy(worst, ({ event }) => event),
+    ([event, own]) =>
+      `- \`${event}\`: ${own.map(({ name, seconds }) => `${seconds.toFixed(0)} s for \`${name}\``).join(', ')}`,
+  )
+  return [`**${verdict}** These rows cost a program most in a year:`, lines.join('\n')]
+}
+
+function configParts(): string[] {
+  const yaml = (text: string): string => `\`\`\`yaml\n${text}\`\`\``
+  return [
+    yaml(filesOfSetUp(['10.77.0.1']).config.text),
+    'The year adds these lines:',
+    yaml(addedLines({ offer: 1, hasCheck: true })),
+  ]
 }
 
 /** A row for each case, from the newest of the files `year-store-….json` that has it, with the mean, the lowest and the highest of its tries. */
@@ -74,6 +122,8 @@ export function yearParts(folder: string): Record<string, string[]> {
   return {
     planned: [failures.join('\n') || 'None.'],
     year: [figuresTable(tableOf(report.rows, programsOf(report))), originOfYear(report)],
+    verdict: verdictOf(report.rows, programsOf(report)),
+    config: configParts(),
     store: storePart(folder),
     drawn: [figuresTable(playsTableOf(drawn, programsOf(report)))],
   }
