@@ -12,6 +12,8 @@ import { type ProcessEntry, processEntry, runningProcesses } from './processes.t
 const NICE_STEP = 10
 const NICE_MAX = 19
 const LOW_MS_MAX = 15_000
+/** A process that is being forked has inherited the priority, but cannot be found yet. */
+const FORK_MS_MAX = 1_000
 /** The kernel lets all unprivileged users together change one autogroup in this time. */
 const AUTOGROUP_GAP_MS = 100
 
@@ -47,6 +49,12 @@ export class LowStart {
     if (!this.#timer) return
     clearTimeout(this.#timer)
     this.#timer = undefined
+    this.#raiseAll()
+    this.#weighSession()
+    setTimeout(() => this.#raiseAll(), FORK_MS_MAX).unref()
+  }
+
+  #raiseAll(): void {
     const raise = (thread: number): boolean => {
       const nice = getPriority(thread)
       if (nice >= this.#lowNice) setPriority(thread, nice - NICE_STEP)
@@ -57,7 +65,6 @@ export class LowStart {
       const threads = this.#processes().flatMap(({ pid }) => threadsOf(pid))
       isOver = threads.filter((thread) => unlessEnded(() => raise(thread))).length === 0
     }
-    this.#weighSession()
   }
 
   #processes(): ProcessEntry[] {
@@ -87,7 +94,9 @@ function mayRaise(): boolean {
   const nice = getPriority()
   const [, limit] = /^Max nice priority +(\S+)/m.exec(systemText('/proc/self/limits') ?? '') ?? []
   if (limit === undefined || nice + NICE_STEP > NICE_MAX) return false
-  if (limit === 'unlimited' || Number(limit) >= 20 - nice) return true
+  const isAllowed = limit === 'unlimited' || Number(limit) >= 20 - nice
+  // The programs of root may change their user, and the limit does not reach those.
+  if (isAllowed && process.getuid?.() !== 0) return true
   // Root in a container may lack the capability, so only a try tells.
   const tryRaise = (): boolean => {
     setPriority(nice - 1)

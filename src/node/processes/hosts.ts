@@ -102,7 +102,6 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
       purpose: 'the workers of this node',
       startsOnDemand: init.startsOnDemand,
       place: () => init.setup(0),
-      warmUpMs: init.warmUpMs,
       onPortsChanged: events.changed,
     })
     this.#init = init

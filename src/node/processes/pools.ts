@@ -56,7 +56,6 @@ export class Pools extends Supervisor<PoolMethods, PoolProcess> {
       purpose: 'the tasks of this node',
       startsOnDemand: init.mayRest,
       place: init.setup,
-      warmUpMs: init.warmUpMs,
       onPortsChanged: events.changed,
     })
     this.#init = init

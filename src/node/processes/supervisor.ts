@@ -28,8 +28,6 @@ interface ProcessKind {
   /** No process runs before one is needed. The node listens in its place, and connections wait there. */
   readonly startsOnDemand: boolean
   readonly place: () => Pick<ChildSetup, 'bind' | 'ports'>
-  /** How long other nodes can do the work of a process that starts. */
-  readonly warmUpMs: () => number
   /** The ports have changed and must be announced. */
   readonly onPortsChanged: () => void
 }
@@ -287,6 +285,8 @@ export abstract class Supervisor<Methods extends ChildMethods, P extends ServerP
   protected startMissing(): void {
     if (this.isStopping || this.#isResting) return
     if (!this.current) this.#promoteAnother()
+    // Clients wait for a spare that is still starting.
+    if (!this.current) for (const other of this.#all) other.lowStart?.end()
     const isComplete = this.current && (this.spare || !this.keepsSpare)
     if (!isComplete && !this.#isStarting && !this.#nextStart) void this.#startAnother()
   }
@@ -297,8 +297,6 @@ export abstract class Supervisor<Methods extends ChildMethods, P extends ServerP
     if (this.current === process) this.current = undefined
     if (this.spare === process) this.spare = undefined
     if (!this.current && !this.isStopping) this.#promoteAnother()
-    // Clients wait for a spare that is still starting.
-    if (!this.current) for (const other of this.#all) other.lowStart?.end()
     if (crash && !this.isStopping && !process.retiring) {
       const { role } = this.#kind
       const backoffMs = this.#backoff.delayMs(crash.ranMs)
@@ -323,17 +321,12 @@ export abstract class Supervisor<Methods extends ChildMethods, P extends ServerP
     this.promote(process)
   }
 
-  /** Nobody waits for a spare. Other nodes serve while this one starts, but its warm-up should end in its time. */
-  get #lowMs(): number {
-    if (this.current) return lowStartMs()
-    return this.#restarts === 0 ? Math.min(lowStartMs(), this.#kind.warmUpMs() / 2) : 0
-  }
-
   async #startAnother(): Promise<void> {
     this.#isStarting = true
     const process = this.create(this.generation)
     try {
-      await this.launch(process, this.#lowMs)
+      // Nobody waits for a spare.
+      await this.launch(process, this.current ? lowStartMs() : 0)
       const loading = this.preload(process)
       if (loading) await loading
       this.#assign(process)
