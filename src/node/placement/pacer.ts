@@ -11,7 +11,7 @@ export interface Pacing {
   readonly isBusy: (other?: string) => boolean
   /** False while the workers have to leave at once. */
   readonly isOn: () => boolean
-  /** Several moves at a time are late, so the change itself may be what slows the node. */
+  /** Several paced moves at a time are late, so the change itself may be what slows the node. */
   readonly onCrowding?: () => void
 }
 
@@ -62,7 +62,7 @@ export class Pacer {
       this.#window.add(outcome)
       const { moves, pauseMs } = this.#pace
       if (pauseMs > 0) this.#hold(pauseMs)
-      if (moves > 1 && isLate(outcome)) this.#pacing!.onCrowding?.()
+      if (moves > 1 && isLate(outcome) && this.#leftMs > 0) this.#pacing!.onCrowding?.()
     }
     try {
       const report = await move()
@@ -76,10 +76,15 @@ export class Pacer {
     }
   }
 
+  /** For how long moves are still paced. */
+  get #leftMs(): number {
+    const { endMs, isWanted } = this.#init
+    return isWanted() && this.#pacing!.isOn() ? endMs() - this.#clock.nowMs() : 0
+  }
+
   get #pace() {
-    const { left, endMs, isWanted } = this.#init
-    const ms = isWanted() && this.#pacing!.isOn() ? endMs() - this.#clock.nowMs() : 0
-    return this.#window.paceFor({ moves: left() + this.#waiting.length, ms })
+    const moves = this.#init.left() + this.#waiting.length
+    return this.#window.paceFor({ moves, ms: this.#leftMs })
   }
 
   #hold(ms: number): TimerHandle {
