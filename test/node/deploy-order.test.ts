@@ -30,6 +30,7 @@ async function orderOf(run: (moves: DeployMoves) => Promise<unknown>): Promise<s
     concurrency: () => 1,
     isHurried: () => false,
     mayWait: () => false,
+    isPaced: () => false,
     isForced: () => false,
     mayDeferTests: () => true,
   }
@@ -64,6 +65,7 @@ async function mostMovesOf(hangsFrom: number): Promise<number> {
     concurrency: () => 8,
     isHurried: () => true,
     mayWait: () => false,
+    isPaced: () => false,
     isForced: () => false,
     mayDeferTests: () => true,
   }
@@ -95,6 +97,7 @@ t.test('a rollback goes on when turns begin to hang in all its places for moves'
     concurrency: () => 1,
     isHurried: () => true,
     mayWait: () => false,
+    isPaced: () => false,
     isForced: () => false,
     mayDeferTests: () => true,
   }
@@ -125,6 +128,7 @@ t.test('slow turns never take all places for moves on the way back', async (t) =
     concurrency: () => 8,
     isHurried: () => true,
     mayWait: () => false,
+    isPaced: () => false,
     isForced: () => false,
     mayDeferTests: () => true,
   }

@@ -79,10 +79,13 @@ export class CommandRollout {
       this.#excused = this.#fresh.filter((code) =>
         isDownWithOtherVariables(code.among(copies.accepted.codes), config),
       )
-    // Clients wait for the copies of a command with `stop-first`, or of one that is down.
+    // Clients wait for the copies of a command with `stop-first`, or of one that is down. A background process works at once.
     for (const code of this.#fresh)
       code.startsLow =
-        mayStartLow && !copies.stopsFirst(code.name) && !code.among(copies.accepted.codes)?.failure
+        mayStartLow &&
+        !code.config.isBackground &&
+        !copies.stopsFirst(code.name) &&
+        !code.among(copies.accepted.codes)?.failure
     copies.next = Object.assign(this.#next, { codeRelease: config.codeRelease })
     await this.#untilReady().finally(() => {
       for (const code of this.#fresh) code.startsLow = false

@@ -43,6 +43,7 @@ interface DeployMovesInit {
   readonly isHurried: (host: HostProcess) => boolean
   /** Whether moves may wait for running work. */
   readonly mayWait: () => boolean
+  readonly isPaced: () => boolean
   /** Whether the operator has given up the running turns. */
   readonly isForced: () => boolean
   /** Whether other workers may get the new code before each class has started with it. A migration has no way back. */
@@ -265,7 +266,7 @@ export class DeployMoves {
         concurrency: this.#init.concurrency(),
         left: () => queue.length,
         endMs: () => endMs,
-        isWanted: () => !isUrgent && this.#init.mayWait() && !isOver(),
+        isWanted: () => !isUrgent && this.#init.isPaced() && !isOver(),
       },
     )
     let [places, countedMs] = [this.#concurrencyOf(workers), clock.nowMs()]

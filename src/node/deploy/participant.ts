@@ -184,6 +184,7 @@ export class Participant {
     this.codes = codes
     rollout.isCancelled = this.#isCancelled
     rollout.isForced = isUrgent(this.info) && this.info.isForced === true
+    rollout.isPrompt = this.info.pace === 'prompt'
     if (isUrgent(this.info)) rollout.hurry()
     let isAccepted = false
     try {

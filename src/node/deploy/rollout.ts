@@ -66,6 +66,8 @@ export class Rollout {
   #direction: 'forward' | 'back' | undefined
   /** The deploy waits only briefly for the code that its workers leave. */
   isUrgent = false
+  /** The run has the pace `prompt`, as the way back from a failed push has. */
+  isPrompt = false
   /** An urgent deploy or an undo also aborts the turns of classes that do not hang. */
   isForced = false
   readonly #hurry: Hurry
@@ -85,6 +87,7 @@ export class Rollout {
     this.moves = new DeployMoves(deps, {
       concurrency: () => init.config().move.concurrency,
       mayWait: () => !this.isUrgent && this.#direction !== 'back',
+      isPaced: () => this.isPaced,
       isForced: () => this.isForced,
       mayDeferTests: () => this.oneWay.length === 0,
       isHurried: (host) => this.isUrgent && this.#isLeft(host) && !deps.hasStoreTrouble(),
@@ -104,6 +107,12 @@ export class Rollout {
 
   get copies(): Pick<Copies, 'infos'> {
     return this.#deps.copies
+  }
+
+  /** Whether its starts, moves and requests take only the room that there is. */
+  get isPaced(): boolean {
+    const isHurried = this.isUrgent || this.isPrompt || this.#direction === 'back'
+    return !isHurried && this.#deps.pacing?.isOn() === true
   }
 
   /** The ledger of pushes has accepted the code, which migrates states. */
@@ -224,14 +233,14 @@ export class Rollout {
     // The old code has its time to answer while the new code starts.
     if (!hosts.isDormant) for (const name of config.classes.keys()) void this.#acceptedVersion(name)
     await images.bundle(generation, config.project, { isDeploy: true })
-    const copiesReady = this.commands.start(config, !this.isUrgent)
+    const copiesReady = this.commands.start(config, this.isPaced)
     copiesReady.catch(() => undefined)
     try {
       const host = await this.startHost()
       await this.checkStoredStates(host, ownStatesOnly)
       // The check calls workers that run the old code.
       const migrated = (await this.briefly(host.call('check-deploy'))) ?? []
-      const pool = await pools.begin(generation, !this.isUrgent)
+      const pool = await pools.begin(generation, this.isPaced)
       await this.#startSiblings()
       await copiesReady
       this.fingerprint = await code.fingerprintOf(generation)
@@ -247,7 +256,7 @@ export class Rollout {
   }
 
   startHost(): Promise<HostProcess> {
-    return this.#deps.hosts.begin(this.generation, this.#loadTimeoutMs, !this.isUrgent)
+    return this.#deps.hosts.begin(this.generation, this.#loadTimeoutMs, this.isPaced)
   }
 
   /** Starts a new host for each further old one, as far as they fit. The rest follow when the old ones have ended. */

@@ -37,7 +37,7 @@ export type TwoCodesDeps = Pick<
 >
 
 interface TwoCodesInit {
-  readonly plan: Pick<TrialInfo, 'id' | 'durationMs' | 'pace' | 'release' | 'goesBack'>
+  readonly plan: Pick<TrialInfo, 'id' | 'durationMs' | 'release' | 'goesBack'>
   readonly rollout: Rollout
   readonly config: () => Config
   /** Tells the fronts of `trialPool`. */
@@ -195,7 +195,7 @@ export class TwoCodes {
     this.stop.throwIfStopped()
     this.#stage = stage
     if (stage === 'tasks') this.#raisingShare ??= this.#raiseShare()
-    const wait = plan.pace === 'prompt' ? undefined : rollout.moves.beginStage(this.stop)
+    const wait = rollout.isPrompt ? undefined : rollout.moves.beginStage(this.stop)
     if (stage === 'share') return this.#moveFirstShare(first, wait)
     if (stage !== 'tasks-first') await this.#moveAllWorkers(wait)
     if (!hasNewTasks(plan, stage)) return
@@ -210,8 +210,7 @@ export class TwoCodes {
     const { pacing, world } = this.#deps
     const { tasks, commands } = this.#init.config()
     if (!pacing?.isBusy() || tasks.size + (commands?.size ?? 0) === 0) return
-    const isPaced = (): boolean =>
-      this.#stage === 'tasks' && !this.rollout.isUrgent && pacing.isOn()
+    const isPaced = (): boolean => this.#stage === 'tasks' && this.rollout.isPaced
     if (!isPaced()) return
     this.#percentMax = 100 / SHARE_DIVISOR
     while (this.#percentMax < 100 && isPaced()) {
@@ -223,7 +222,7 @@ export class TwoCodes {
   }
 
   async #switchCopies(): Promise<void> {
-    const isPrompt = (): boolean => this.rollout.isUrgent || this.#init.plan.pace === 'prompt'
+    const isPrompt = (): boolean => this.rollout.isUrgent || this.rollout.isPrompt
     await this.rollout.commands
       .switchOver(isPrompt)
       .catch(({ message }: Error) => this.#fail(message))

@@ -41,13 +41,20 @@ createServer((_, response) => response.end())
   .prependOnceListener('request', () => ${starts('command')})
   .listen(process.env.PORT, '127.0.0.1')`
 
-const command = [process.execPath]
+const CONSUMER = `note('works ' + process.getBuiltinModule('os').getPriority())
+setInterval(() => {}, 1_000)`
+
+const [command, consumer] = [[process.execPath], [process.execPath]]
 const app = await ScriptedCluster.start(t, {
   nodes: 2,
   workers: { busy: WORKER },
   tasks: ['page'],
   routes: [{ path: '/command', backend: 'server' }],
-  config: { backends: { server: { command, readyPath: '/' } }, pool: { threads: 1 } },
+  config: {
+    backends: { server: { command, readyPath: '/' } },
+    commands: { consumer: { command: consumer, count: 2 } },
+    pool: { threads: 1 },
+  },
   before: (folder) => {
     const write = (name: string, code: string): void =>
       writeFileSync(join(folder, name), `import { note, task } from './scripted.mjs'\n${code}`)
@@ -57,6 +64,8 @@ const app = await ScriptedCluster.start(t, {
     const note = `const note = (line) => process.getBuiltinModule('fs').appendFileSync(${notes}, line + '\\n')`
     writeFileSync(join(folder, 'server.mjs'), `${note}\n${SERVER}`)
     command.push(join(folder, 'server.mjs'))
+    writeFileSync(join(folder, 'consumer.mjs'), `${note}\n${CONSUMER}`)
+    consumer.push(join(folder, 'consumer.mjs'))
   },
   env: () => ({ ARIES_WARM_UP: 'on' }),
 })
@@ -104,7 +113,10 @@ const raised = spawnSync('nice', ['-n', '1', 'nice', '-n', '-1', 'nice'], { enco
 const mayRaise = raised.stdout === `${USUAL}\n` && USUAL < 10
 
 t.test('new code loads behind the old code, and serves at the usual priority', async (t) => {
+  await app.noted('works ', 2)
   const loads = await notesOf('loads ', 'deploy')
+  await app.noted('works ', 3)
+  t.same(new Set(app.notes('works ')), new Set([`works ${USUAL}`]), 'a consumer works at once')
   // A priority that could not be raised again is never lowered.
   t.same(lacking(loads, mayRaise ? USUAL + 10 : USUAL), [], 'all kinds', { loads })
   await until('nothing has a low priority', async () =>
@@ -112,10 +124,12 @@ t.test('new code loads behind the old code, and serves at the usual priority', a
   )
 })
 
-t.test('an urgent deploy loads at the usual priority', async (t) => {
-  const loads = await notesOf('loads ', 'deploy', { isUrgent: true })
-  t.same(lacking(loads, USUAL), [])
-  t.notMatch(loads.join(), ` ${USUAL + 10}`)
+t.test('an urgent deploy, and the way back from a push, load at the usual priority', async (t) => {
+  for (const terms of [{ isUrgent: true }, { skipsWait: true }]) {
+    const loads = await notesOf('loads ', 'deploy', terms)
+    t.same(lacking(loads, USUAL), [])
+    t.notMatch(loads.join(), ` ${USUAL + 10}`)
+  }
 })
 
 t.test('a busy node moves one worker after another, and ends all the same', async (t) => {

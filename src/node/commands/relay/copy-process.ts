@@ -173,7 +173,6 @@ export class CopyProcess {
     const { signal } = this.#over
     if (this.#start.config.isBackground) {
       await sleep(BACKGROUND_READY_MS, undefined, { signal })
-      this.program!.lowStart.end()
       this.#isWorking = true
       return this.#deps.events.ready({ id: this.#start.id, host: '' })
     }
