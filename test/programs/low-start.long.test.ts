@@ -1,4 +1,5 @@
 /** Real processes get their priority back. */
+import { spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { globSync } from 'node:fs'
 import { getPriority } from 'node:os'
@@ -28,7 +29,10 @@ for i in range(6):
 print('complete', flush=True)
 time.sleep(60)`
 
-t.test('a process that is forked during the raise gets its priority back', { skip }, async (t) => {
+const lacksPython = spawnSync('python3', ['--version']).status !== 0 && 'python3 is not installed'
+const forks = { skip: skip || lacksPython }
+
+t.test('a process that is forked during the raise gets its priority back', forks, async (t) => {
   const lines = new EventTarget()
   const start = { argv: ['python3', '-c', MASTER], cwd: '/', env: process.env, lowMs }
   const program = await Program.start(start, async (_, chunks) => {
