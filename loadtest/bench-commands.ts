@@ -19,7 +19,8 @@ import { inRounds, type Summary } from './rounds.ts'
 const TURN_MS = 250
 /** For the requests that are under way when their client is paused. */
 const GAP_MS = 40
-const WARM_UP_SECONDS = 3
+/** For each front. Three fronts share the cores with their compilers, and get a third of the requests each. */
+const WARM_UP_SECONDS = 5
 /** On the machine of the front, a command must reach this part of the rate of upstreams. */
 const PERCENT_MIN = 90
 
@@ -91,7 +92,7 @@ async function runCase(
         loads.push(await Load.start({ ...BASE, name: title, path, connections }, port, host))
       }
     }
-    await measure(sides, WARM_UP_SECONDS)
+    await measure(sides, WARM_UP_SECONDS * fronts)
     return await inRounds(rounds, () => measure(sides, seconds))
   } finally {
     await Promise.all(sides.flatMap(({ loads }) => loads.map((load) => load.stop())))
