@@ -22,7 +22,7 @@ t.test('a worse heuristic and a deleted situation are listed', async (t) => {
   const file = join(repository.folder, 'scores.json')
   const args = ['--area', 'trials', '--seeds', '5', '--json', file, 'fails always', 'fails anew']
   const { code, output } = await repository.score(...args)
-  t.match(output, /^worse: trials: fails anew: undone: from 100.00 % to /m)
+  t.match(output, /^worse: trials: fails anew: seconds until the verdict: from 10\.\d+ to 50\./m)
   t.match(output, /^not compared: trials: fails always: only the release has it/m)
   t.equal(code, 1)
   t.match(JSON.parse(readFileSync(file, 'utf8')), { from: 1, passes: false })
