@@ -95,6 +95,8 @@ export class Taker {
     const waits = this.#waits
     this.#waits = new Map()
     let { claims } = table
+    // Without these, all commands would wait for the same node, and this one would take them all when its patience ends.
+    const expected: Claim[] = []
     for (const wish of wishes.filter((each) => allows(each, self.node))) {
       const { command, count } = wish
       const own = claims.filter((claim) => claim.command === command && claim.index < count)
@@ -105,7 +107,10 @@ export class Taker {
       const crowdOf = this.#crowds(staying)
       const use = moving?.use ?? this.#uses.get(command)
       const spreads = moving && !moving.isLeaving && spreadTest(wish, own, moving, crowdOf)
-      const candidates = this.#candidates({ ...table, claims }, self).filter(
+      const candidates = this.#candidates(
+        { ...table, claims: [...claims, ...expected] },
+        self,
+      ).filter(
         (each) => allows(wish, each.id) && each.id !== moving?.node && (!spreads || spreads(each)),
       )
       if (moving && candidates.length === 0) continue
@@ -121,7 +126,9 @@ export class Taker {
       if (index !== undefined && (chosen ?? self.node) === self.node) {
         const reason = { why: 'create', ...choice } as const
         claims = [...claims, { command, index, node: self.node, sinceMs: self.wallMs, reason, use }]
-      } else if (moving && chosen === self.node && !givesAway(wish, self))
+      } else if (index !== undefined)
+        expected.push({ command, index, node: chosen!, sinceMs: self.wallMs, use })
+      else if (moving && chosen === self.node && !givesAway(wish, self))
         claims = move(claims, moving, { why: moving.isLeaving ? 'drain' : 'spread', ...choice })
     }
     return claims
