@@ -4,6 +4,7 @@
  */
 import { readFile } from 'node:fs/promises'
 import { connect } from 'node:net'
+import { addAbortSignal } from 'node:stream'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Address } from '../base/address.ts'
 import { ownProxyHeader, type ProxyVersion } from '../net/proxy-protocol.ts'
@@ -19,9 +20,9 @@ export interface Door extends Address {
 /** `broken`: the connection has failed or was reset. */
 export function knock({ host, port, sendProxy }: Door, signal: AbortSignal) {
   const { promise, resolve } = Promise.withResolvers<'answered' | 'broken' | 'unanswered'>()
-  const socket = connect({ host, port, signal }, () =>
-    socket.end(ownProxyHeader(sendProxy, socket)),
-  )
+  const socket = connect({ host, port }, () => socket.end(ownProxyHeader(sendProxy, socket)))
+  // As an option of `connect`, the signal would keep the socket until it aborts.
+  addAbortSignal(signal, socket)
   for (const event of ['data', 'end']) socket.on(event, () => resolve('answered'))
   socket.on('error', ({ code }: NodeJS.ErrnoException) =>
     resolve(signal.aborted || code === 'ETIMEDOUT' ? 'unanswered' : 'broken'),

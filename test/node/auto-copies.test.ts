@@ -254,3 +254,10 @@ await t.test(
     }
   },
 )
+
+await t.test('a program that never closes a probe is not reported for that', async (t) => {
+  const node = new TestNode(t, { copies: 1 }, 3_600_000)
+  node.clients = 8
+  await node.pass(40)
+  t.notOk(node.copies.infos[0]!.isFull)
+})

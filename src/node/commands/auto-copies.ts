@@ -131,7 +131,8 @@ export class AutoCopies {
       probes: 0,
     }))
     const probeMs = this.#hasIdleCore ? this.#probe(code, fixed, facts) : undefined
-    fixed.demand.add(ms, { ...facts, probeMs })
+    // Some programs never close a probe. The second one is sent when the first has been closed.
+    fixed.demand.add(ms, { ...facts, probeMs: fixed.probes > 1 ? probeMs : undefined })
   }
 
   #scale(ms: number, code: CommandCode, scaled: Scaled, facts: Facts, round: Round): void {
@@ -205,11 +206,9 @@ export class AutoCopies {
     const isRecent = probe !== undefined && nowMs - probe.sentMs - probe.tookMs! < 2 * PROBE_MS
     const next: Probed['probe'] = { sentMs: nowMs, earlierMs: isRecent ? probe.tookMs : undefined }
     probed.probe = next
-    // Each probe has its own signal, which takes its listener with it.
-    void knock(
-      { host, port, sendProxy: code.probe.sendProxy },
-      AbortSignal.any([gone.signal]),
-    ).then(() => (next.tookMs = clock.nowMs() - nowMs))
+    void knock({ host, port, sendProxy: code.probe.sendProxy }, gone.signal).then(
+      () => (next.tookMs = clock.nowMs() - nowMs),
+    )
     return next.earlierMs
   }
 
