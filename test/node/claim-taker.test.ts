@@ -9,8 +9,8 @@ import { candidate } from '../placement/loads.ts'
 const NODES = ['n1', 'n2', 'n3']
 const TURN_MS = 500
 
-/** Returns how many copies of 24 new commands each node has. Only `readers` take any. */
-function shares(readers: readonly string[]): number[] {
+/** Returns how many copies of 24 commands each node gets. Only `readers` take any. They are new, or leave `drained`. */
+function shares(readers: readonly string[], drained?: string): number[] {
   const clock = new VirtualClock()
   const deps = {
     candidates: () => NODES.map((id) => candidate(id, { cpuCapacity: 4, memoryBytesMax: 2 ** 36 })),
@@ -21,7 +21,9 @@ function shares(readers: readonly string[]): number[] {
   const wishes = Array.from({ length: 24 }, (_, i) => {
     return { command: `p${i}`, count: 1, pin: undefined, isSingle: false, busy: [], ready: [] }
   })
-  let claims: readonly Claim[] = []
+  let claims: readonly Claim[] = wishes.flatMap(({ command }) =>
+    drained ? { command, index: 0, node: drained, sinceMs: 0, isLeaving: true as const } : [],
+  )
   for (let wallMs = 0; wallMs < 5_000; wallMs += TURN_MS) {
     clock.runUntil(wallMs)
     for (const { node, taker } of takers) {
@@ -36,7 +38,7 @@ function shares(readers: readonly string[]): number[] {
       claims = taker.take({ token: 0, claims }, wishes, self, false)
     }
   }
-  return NODES.map((id) => claims.filter(({ node }) => node === id).length)
+  return NODES.map((id) => claims.filter(({ node, next }) => (next ?? node) === id).length)
 }
 
 await t.test('equal nodes share the copies of many new commands', async (t) => {
@@ -45,4 +47,8 @@ await t.test('equal nodes share the copies of many new commands', async (t) => {
 
 await t.test('the others share the part of a node that takes nothing', async (t) => {
   t.same(shares(['n1', 'n2']), [12, 12, 0])
+})
+
+await t.test('equal nodes share the copies of a drained node', async (t) => {
+  t.same(shares(NODES, 'n4'), [8, 8, 8])
 })

@@ -126,8 +126,14 @@ export class Taker {
       if (index !== undefined && (chosen ?? self.node) === self.node) {
         const reason = { why: 'create', ...choice } as const
         claims = [...claims, { command, index, node: self.node, sinceMs: self.wallMs, reason, use }]
-      } else if (index !== undefined)
-        expected.push({ command, index, node: chosen!, sinceMs: self.wallMs, use })
+      } else if (chosen !== undefined && chosen !== self.node)
+        expected.push({
+          command,
+          index: index ?? moving!.index,
+          node: chosen,
+          sinceMs: self.wallMs,
+          use,
+        })
       else if (moving && chosen === self.node && !givesAway(wish, self))
         claims = move(claims, moving, { why: moving.isLeaving ? 'drain' : 'spread', ...choice })
     }
