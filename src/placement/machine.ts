@@ -1,5 +1,5 @@
 /** The copies of one command on one node. What a shard learns about one of them counts for the others. */
-import { TargetSpeeds, type UsualLatency } from './target-speeds.ts'
+import { LATENCY_MIN_MS, recentMean, TargetSpeeds, type UsualLatency } from './target-speeds.ts'
 
 /** When so many copies fail, or most, the cause is their machine. A single broken copy must not idle the others. */
 const FAILING_COPIES = 4
@@ -48,5 +48,24 @@ export class Machine {
   isAtFault(fails: (slot: number) => boolean): boolean {
     const failing = this.slots.filter(fails).length
     return failing >= FAILING_COPIES || 2 * failing > this.slots.length
+  }
+}
+
+/**
+ * The latest latencies of one route at the own machine and at the others, with their queues. The requests in flight do not
+ * show a queue where most of them only wait, as long polls and those of an asynchronous program do.
+ */
+export class HopLatencies {
+  #homeLog = Number.NaN
+  #awayLog = Number.NaN
+
+  get isHomeSlower(): boolean {
+    return this.#homeLog > this.#awayLog + SLOWER_LOG
+  }
+
+  add(machine: Machine, latencyMs: number): void {
+    const logarithm = Math.log(latencyMs + LATENCY_MIN_MS)
+    if (machine.home === undefined) this.#homeLog = recentMean(this.#homeLog, logarithm)
+    else this.#awayLog = recentMean(this.#awayLog, logarithm)
   }
 }

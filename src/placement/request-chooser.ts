@@ -7,7 +7,7 @@
  * a few more in turn.
  */
 import type { Random } from '../base/world.ts'
-import type { Machine } from './machine.ts'
+import { HopLatencies, type Machine } from './machine.ts'
 import type { RequestPrices } from './request-prices.ts'
 import { KINDS, kindOf, PAUSE_MS, RouteFailures } from './route-failures.ts'
 import { type FrontCounts, queueFactor, TargetLoads } from './target-loads.ts'
@@ -106,6 +106,7 @@ interface RequestChooserDeps {
 /** What a shard has learned about the requests of one route. Routes may share targets, and differ in all of this. */
 export class RouteHistory {
   readonly latency = new UsualLatency()
+  readonly hop = new HopLatencies()
   /** Undefined until a request of the route fails. */
   failures: RouteFailures | undefined
   /** The same by `Machine.id`. */
@@ -414,6 +415,7 @@ export class RequestChooser {
     const logarithm = this.#speeds.add(slot, ms, request.queueFactor, nowMs, latency)
     const machine = this.#machines[slot]
     machine?.addLatency(logarithm, nowMs, latency)
+    if (machine) request.history.hop.add(machine, ms)
     if (machine?.wasSlow) for (const copy of machine.slots) this.#costRequests[copy] = -1
   }
 
@@ -525,7 +527,8 @@ export class RequestChooser {
 
   #hopFactor(machine: Machine, home: Machine, history: RouteHistory): number {
     if (history.isSticky || history.choices % FREE_HOP_CHOICES === 0) return 1
-    if (home.seemsSlowerThan(machine) || !home.slots.some((slot) => this.isHealthy(slot))) return 1
+    if (history.hop.isHomeSlower || home.seemsSlowerThan(machine)) return 1
+    if (!home.slots.some((slot) => this.isHealthy(slot))) return 1
     let requests = 1
     for (const slot of home.slots) requests += this.loads.ofFront(slot)
     return Math.min(1 + (HOP_MS * requests) / history.latency.meanMs, HOP_FACTOR_MAX)

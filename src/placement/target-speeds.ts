@@ -15,7 +15,12 @@ const DIFFERENCE_SCORE = 4
 /** Time constant with which the samples of a target lose their weight. */
 const FADE_MS = 3_000
 /** Added to each latency. Differences below it are noise from the event loop of the front. */
-const LATENCY_MIN_MS = 1
+export const LATENCY_MIN_MS = 1
+
+/** The mean of the latest samples with one more. It begins with that sample if `mean` is not finite. */
+export function recentMean(mean: number, sample: number): number {
+  return Number.isFinite(mean) ? mean + (sample - mean) / RECENT_SAMPLES : sample
+}
 
 /** The latency of a route's requests at all of its targets, against which each target is measured. */
 export class UsualLatency {
@@ -86,8 +91,7 @@ export class TargetSpeeds {
 
   /** For a latency that `usual` has already. */
   addLogarithm(slot: number, logarithm: number, nowMs: number, usual: UsualLatency): void {
-    const recent = Number.isFinite(this.recentLogs[slot]) ? this.recentLogs[slot]! : logarithm
-    this.recentLogs[slot] = recent + (logarithm - recent) / RECENT_SAMPLES
+    this.recentLogs[slot] = recentMean(this.recentLogs[slot]!, logarithm)
     const weight = 1 / (usual.logVariance + VARIANCE_MIN)
     const total = this.#weight(slot, nowMs) * (1 - 1 / TARGET_SAMPLES) + weight
     this.#means[slot]! += ((logarithm - usual.logMean - this.#means[slot]!) * weight) / total

@@ -20,6 +20,8 @@ interface Situation {
   /** The mean time of a request at the own copy, and at the others. Each copy serves one at a time. */
   readonly ownMs: number
   readonly otherMs?: number
+  /** A request also waits so long for something else, while its copy serves others. */
+  readonly waitMs?: number
   readonly ownFails?: boolean
   readonly isSticky?: boolean
 }
@@ -38,6 +40,7 @@ function chooserAt(home: number, hasPrice = true): RequestChooser {
 /** Returns the own machine's share of the requests, and their mean latency. */
 function run(situation: Situation, hasPrice = true): { share: number; meanMs: number } {
   const { everyMs, ownMs, otherMs = ownMs, ownFails = false, isSticky = false } = situation
+  const { waitMs = 0 } = situation
   const chooser = chooserAt(0, hasPrice)
   const history = Object.assign(new RouteHistory(), { isSticky })
   const random = seededRandom(2)
@@ -58,7 +61,7 @@ function run(situation: Situation, hasPrice = true): { share: number; meanMs: nu
     chooser.sent(slot, request, nowMs)
     const workMs = (slot === 0 ? ownMs : otherMs) * (0.5 + random.next())
     freeMs[slot] = Math.max(freeMs[slot]!, nowMs) + workMs
-    const endMs = freeMs[slot] + (slot === 0 ? 0 : HOP_MS)
+    const endMs = freeMs[slot] + waitMs + (slot === 0 ? 0 : HOP_MS)
     flying.push({ slot, request, endMs })
     own += Number(slot === 0)
     totalMs += endMs - nowMs
@@ -95,6 +98,12 @@ await t.test('an own machine that is slower or fails is not preferred', async (t
       t.ok(more < 0.03, `${more} more of the requests in ${JSON.stringify(situation)}`)
     }
   }
+})
+
+await t.test('an asynchronous program gets no long queue at home', async (t) => {
+  const situation = { everyMs: 0.33, ownMs: 0.6, waitMs: 100 }
+  const factor = run(situation).meanMs / run(situation, false).meanMs
+  t.ok(factor < 1.1, `${factor} times the latency`)
 })
 
 await t.test('fronts whose machines are equally full keep most requests at home', async (t) => {
