@@ -5,10 +5,11 @@ import { setTimeout as pause } from 'node:timers/promises'
 import t, { type Test } from 'tap'
 import { bannerText } from '../../src/cli/dev/banner.ts'
 import { CodeWatch, importsOf } from '../../src/cli/dev/code-watch.ts'
+import { CommandSources } from '../../src/cli/dev/command-sources.ts'
 import { demoUpstreams } from '../../src/cli/dev/dev.ts'
 import { LogTail } from '../../src/cli/dev/log-tail.ts'
 import { loadConfig } from '../../src/config/load.ts'
-import type { ClassConfig } from '../../src/config/schema.ts'
+import type { ClassConfig, Config } from '../../src/config/schema.ts'
 import { CONFIG, configFolder } from '../helpers/config-folder.ts'
 import { freePort } from '../helpers/ports.ts'
 import { listen } from '../helpers/servers.ts'
@@ -195,6 +196,28 @@ t.test('a file that is saved without a change does not count', async (t) => {
   writeFileSync(b, '//\n')
   await until('the change is noticed', () => saved.length > 0)
   t.strictSame(saved, [[b]])
+})
+
+t.test('a source of a command counts if it is saved while the configuration is set', async (t) => {
+  const cwd = t.testdir({ lib: { 'text.py': 'one' } })
+  const saved: (readonly string[])[] = []
+  const watch = new CodeWatch((files) => saved.push(files))
+  t.teardown(() => watch.close())
+  const config = {
+    tasks: new Map(),
+    classes: new Map(),
+    commands: new Map([['web', { cwd }]]),
+    dev: { restartCommands: true },
+    push: { linkedFolders: [] },
+  } as unknown as Config
+  const set = () =>
+    watch.set(config, { files: [], folders: [], commands: CommandSources.of(config) })
+  await set()
+  const file = join(cwd, 'lib/text.py')
+  writeFileSync(file, 'two')
+  await set()
+  await until('the change is noticed', () => saved.length > 0)
+  t.strictSame(saved, [[file]])
 })
 
 t.test('a log is read on from where it was, line by line', async (t) => {

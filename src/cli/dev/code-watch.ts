@@ -122,11 +122,15 @@ export class CodeWatch {
   /** Changes that were saved together with the configuration are still reported. */
   set(config: Pick<Config, 'tasks' | 'classes'>, project?: ProjectSources): Promise<void> {
     const classes = Array.from(config.classes.values(), ({ file }) => file)
-    this.#project = project ?? { files: [], folders: [] }
     // Project files belong to the configuration, which is watched separately.
     const own = [...config.tasks.values(), ...classes].filter((file) => !isProjectFile(file))
-    this.#modules = [...own, ...this.#project.files]
-    this.#checks = this.#checks.then(() => this.#follow())
+    this.#checks = this.#checks.then(async () => {
+      this.#project = project ?? { files: [], folders: [] }
+      this.#modules = [...own, ...this.#project.files]
+      await this.#follow()
+      // Until now, the new sources of commands have not known their files, so the events of those were dropped.
+      if (project?.commands) this.#scheduleCheck()
+    })
     return this.#checks
   }
 
