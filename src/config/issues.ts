@@ -173,13 +173,16 @@ class IssueReader {
     if (typeof value !== 'object' || value === null || Array.isArray(value)) {
       // Only one alternative accepts this type, so its issues apply.
       const candidates = issue.errors.filter((branch) => !branch.some(isOfAnotherKind))
-      if (candidates.length === 1) {
-        for (const inner of candidates[0]!) this.read(inner, path)
-        return
-      }
       const kinds = issue.errors.flatMap((branch) => branch.filter(isOfAnotherKind))
       const wanted = [...new Set(kinds.map(({ expected }) => expected))]
       const names = wanted.map((each) => EXPECTED[each] ?? each).join(' or ')
+      if (candidates.length === 1) {
+        const [first] = candidates[0]!
+        if (first?.code === 'invalid_value' && first.values.length === 1)
+          this.#document.add(path, `expected \`${String(first.values[0])}\` or ${names}`)
+        else for (const inner of candidates[0]!) this.read(inner, path)
+        return
+      }
       const problem = `expected ${names}, found ${kind(value)}`
       const hint = hintFor(wanted, value, path, this.#document)
       this.#document.add(path, problem + hint)

@@ -45,7 +45,7 @@ commands:
   t.not(code, 0)
   t.match(stderr, /backends\.a\.copies.*cannot be used with `count`/)
   t.match(stderr, /backends\.b\.copiesMax.*needs `copies: auto`/)
-  t.match(stderr, /backends\.c\.copies.*auto/)
+  t.match(stderr, /backends\.c\.copies: expected `auto` or a number/)
   t.match(stderr, /listeners\[1\]\.backend.*needs requests of routes/)
   t.match(stderr, /commands\.clock\.copies.*write `count`/)
 })
