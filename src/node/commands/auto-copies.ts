@@ -152,17 +152,17 @@ export class AutoCopies {
       spareBytes: roomBelow(USHER.above, machine) - this.#reservedBytes(round),
     })
     const { copies, reason, scale } = scaler
+    if (scale.copies > (scaled.saved ?? scale.copies))
+      this.#deps.log.info(
+        { command: code.name, copies: scale.copies },
+        `the command ${code.name} keeps ${scale.copies} copies, because they have helped`,
+      )
     if (copies !== before && reason)
       this.#deps.log[failure ? 'warn' : 'info'](
         { command: code.name, from: before, copies },
         `the command ${code.name} gets ${copies === 1 ? '1 copy' : `${copies} copies`}: ${WORDS[reason]}`,
       )
     if (scale.copies === scaled.saved) return
-    if (scale.copies > (scaled.saved ?? scale.copies))
-      this.#deps.log.info(
-        { command: code.name, copies: scale.copies },
-        `the command ${code.name} keeps ${scale.copies} copies, because they have helped`,
-      )
     scaled.saved = scale.copies
     try {
       mkdirSync(dirname(scaled.file), { recursive: true })
