@@ -67,15 +67,7 @@ async function roomOn(node: string): Promise<string> {
   const path = `/room/k${++rooms}`
   await until(`${path} is on ${node}`, async () => {
     if ((await get(web, path)) === node) return true
-    const body = JSON.stringify({ to: node })
-    const headers = { 'content-type': 'application/json' }
-    await (
-      await fetch(`http://127.0.0.1:${f1}/api/workers${path}/move`, {
-        method: 'POST',
-        headers,
-        body,
-      })
-    ).text()
+    await fleet.aries('move', path.slice(1), node)
     return false
   })
   return path
