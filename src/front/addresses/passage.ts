@@ -61,6 +61,11 @@ export class Passage {
     return this.#peer!
   }
 
+  /** Rejects if `nft` could not be started. */
+  started(): Promise<void> {
+    return this.#nft.started()
+  }
+
   /** Resolves when the table is gone, also if somebody has killed `nft`. */
   get ended(): Promise<void> {
     return this.#nft.ended

@@ -74,6 +74,8 @@ export class Passages {
     try {
       const { open, connections } = await this.#join(address, peer, link).catch(at(self))
       const { passage } = open
+      // Otherwise the other front would report that its end was closed, and so get the blame.
+      await passage.started().catch(at(self))
       const place = await link.port
         .call('openPassage', { address, from: self, place: passage.place, connections })
         .catch(at(peer))

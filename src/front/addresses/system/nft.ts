@@ -43,6 +43,13 @@ export class Nft {
     })
   }
 
+  /** Rejects if `nft` could not be started. */
+  async started(): Promise<void> {
+    if (this.#child.pid !== undefined) return
+    await this.ended
+    throw this.#failure!
+  }
+
   /** Applies all of the commands, or none. */
   run(commands: readonly string[]): Promise<void> {
     const done = this.#last.then(() => {
