@@ -76,7 +76,7 @@ t.test('a new file of --json changes the README and the pages', async (t) => {
   const { page, add } = published(t)
   add('peers', [{ key: 'manyPerSecond', aries: 5_432, spread: { aries: [4_321, 6_543] } }])
   const small = { case: 'small', proxy: 'aries', timesHaproxy: 77 }
-  add('front', [small, { ...small, proxy: 'beside', timesHaproxy: 88 }], {
+  add('front', [small, { ...small, proxy: 'beside', timesHaproxy: 98_765 }], {
     setup: { beside: '0.1.0' },
   })
   const row = '1,000 objects | 5,400 (4,300–6,500) | – | – |'
@@ -85,7 +85,7 @@ t.test('a new file of --json changes the README and the pages', async (t) => {
   const comparison = page('comparison.md')
   t.match(comparison, row)
   t.match(comparison, 'HTTP/1.1 without TLS | 77.0 | HAProxy |')
-  t.notMatch(comparison, /88\.0|0\.1\.0/, 'an earlier release is not published')
+  t.notMatch(comparison, /98,?765|0\.1\.0/, 'an earlier release is not published')
   t.match(
     comparison,
     /`npm run bench -- peers`; \d+ cores .*[\d.] µs for a system call.*2999-01-01/,
