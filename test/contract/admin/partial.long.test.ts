@@ -34,6 +34,6 @@ t.test('endpoints, commands and the page name the members that do not respond', 
   for (const { stderr } of outcomes) t.match(stderr, 'partial: no response from n1')
   t.notMatch(outcomes[0]!.stdout, 'no worker is open')
   t.same(JSON.parse(outcomes[1]!.stdout), [])
-  t.match(page.text, 'partial: no response from f2, n1')
+  for (const id of ['f2', 'n1']) t.match(page.text, `${id} does not answer`)
   t.match(status.stderr, 'partial: no response from f2')
 })
