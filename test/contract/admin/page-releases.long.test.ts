@@ -43,7 +43,7 @@ await t.test('says what to do before the first push, and then shows the product'
   releases.push(await fleet.push())
   await tab.shows('#release', new RegExp(`Release ${releases[0]} push by `))
   await tab.shows('#processes', /clock n\d ready .*web n1 ready .*web n2 ready/)
-  t.match(await tab.text('#schedules'), /nightly .*0 3 \* \* \*/)
+  await tab.shows('#schedules', /nightly .*0 3 \* \* \*/)
   t.notMatch(await tab.text(), /worker/i)
   await tab.shows('#warnings', /Nothing needs attention/)
 })
