@@ -63,10 +63,11 @@ export class AutoDeploy {
   async haveStarted(): Promise<void> {
     this.#ownWrites.ready(Date.now())
     if (!this.#commands) return
-    // The watch reports no built file that has kept its content.
+    // The watch reports no file that has kept its content, or that was written before the watch first read it.
     for (const file of await this.#watch.flush()) {
-      const atMs = this.#commands?.isBuilt(file) ? changeTimeOf(file) : 0
-      if (atMs > this.#beganMs) this.#ownWrites.judge(file, atMs, true)
+      const atMs = changeTimeOf(file)
+      if (atMs > this.#beganMs)
+        this.#ownWrites.judge(file, atMs, this.#commands?.isBuilt(file) === true)
     }
   }
 
