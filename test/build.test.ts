@@ -1,7 +1,6 @@
 /** What makes the built files start quickly does not reach the code of authors, and their fakes do not reach Aries. */
 import { execFileSync } from 'node:child_process'
 import { globSync, readFileSync } from 'node:fs'
-import { build } from 'esbuild'
 import t from 'tap'
 import { V8_FLAGS } from '../src/cli/dev/process-run.ts'
 
@@ -29,21 +28,3 @@ t.test(
     t.same(matching(/^const .* = globalThis.process.getBuiltinModule\("node:(fs|timers)/m), [])
   },
 )
-
-t.test('the members of `aries dev` start without the validator of the configuration', async (t) => {
-  const { metafile } = await build({
-    entryPoints: ['src/cli/members/front.ts', 'src/cli/members/node.ts'],
-    bundle: true,
-    packages: 'external',
-    platform: 'node',
-    format: 'esm',
-    outdir: 'unwritten',
-    write: false,
-    metafile: true,
-  })
-  const loaded = new Set(Object.values(metafile.outputs).flatMap((each) => each.entryPoint ?? []))
-  for (const file of loaded)
-    for (const { path, kind } of metafile.inputs[file]?.imports ?? [])
-      if (kind === 'import-statement') loaded.add(path)
-  t.same([loaded.has('pino'), loaded.has('zod')], [true, false])
-})

@@ -26,7 +26,8 @@ const MSGPACK = ['detect-libc', 'msgpackr', 'msgpackr-extract', 'node-gyp-build-
 const TEXT = '@exodus/bytes'
 
 const WANTED: Readonly<Record<string, readonly string[]>> = {
-  'node/run-node.ts': [TEXT],
+  // croner is one module, and gives the due times of scheduled commands.
+  'node/run-node.ts': [TEXT, 'croner'],
   'front/run-front.ts': [TEXT, ...LOG],
   'front/shards/shard.ts': [TEXT, ...LOG, ...MSGPACK, 'ws'],
   'gossip/gossip.ts': [],

@@ -23,6 +23,8 @@ export const GATE: readonly string[] = [
   'test/sim/copies-area.long.test.ts',
   // Running work ends whole.
   contract('running-work/responses'),
+  // Members start quickly.
+  'test/node/packages.long.test.ts',
   // PostgreSQL.
   'test/store/postgres.long.test.ts',
   contract('cluster/postgres'),
