@@ -6,8 +6,9 @@ import { storeOf } from '../helpers/store.ts'
 import { until } from '../helpers/until.ts'
 import { ownedWorker, stateOf, turn } from './helpers.ts'
 
-/** No timeout ends a call or an attempt to connect. */
-const PARAMETERS = 'target_session_attrs=read-write&statementTimeoutMs=600000&connect_timeout=60'
+/** No timeout ends a call or an attempt to connect. Without an offer of TLS, the first packet names the connection. */
+const PARAMETERS =
+  'sslmode=disable&target_session_attrs=read-write&statementTimeoutMs=600000&connect_timeout=60'
 
 /** The way to a server, which can fall silent like a machine without power. */
 async function machineOf(t: Test, server: Postgres) {
