@@ -71,7 +71,7 @@ export async function findAll(t: Test, bugs: readonly Bug[], search: Search): Pr
 
 /** A copy of the sources to spoil. */
 function copySources(folder: string): string {
-  for (const part of ['src', 'test/simulator', 'loadtest/balance']) {
+  for (const part of ['src', 'test/simulator', 'test/placement/loads.ts', 'loadtest/balance']) {
     cpSync(join(REPO, part), join(folder, part), { recursive: true })
   }
   cpSync(join(REPO, 'package.json'), join(folder, 'package.json'))
