@@ -111,6 +111,22 @@ await t.test('a release that fails after it has opened its port is refused', asy
   fleet.write(PROGRAMS)
 })
 
+await t.test(
+  'a program with a handler only for the path of its route is asked there',
+  async (t) => {
+    fleet.write({
+      '../events': '',
+      'feed.js': serverWith(
+        `if (!request.url.startsWith('/feed/')) return
+appendFileSync('${fleet.root}/events', request.method + ' ' + request.url + '\\n'); response.end()`,
+      ),
+    })
+    configure({ feed: { command: 'node feed.js' } })
+    await fleet.push()
+    t.equal(shop.events[0], 'OPTIONS /feed/.well-known/aries-ready')
+  },
+)
+
 await t.test('readyPath is asked with the host of the route', async (t) => {
   fleet.write({
     'named.js': serverWith(

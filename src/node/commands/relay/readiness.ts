@@ -17,6 +17,8 @@ const USER_AGENT = { 'user-agent': 'aries-ready' }
 
 /** It is cheap for the program, whatever its pages do. */
 const PROBE = { method: 'OPTIONS', path: '/.well-known/aries-ready', headers: {} }
+/** A program that has not answered by then is also asked below the path of its route. */
+const PREFIX_MS = 100
 /** A program may hold requests back while it loads. */
 const HANDLER_MS = 5_000
 const LENIENT_MS = 10_000
@@ -66,7 +68,7 @@ async function problemOf(
   door: Door,
   waitMs: number,
 ): Promise<string | undefined> {
-  const { path, expect, host } = probe
+  const { path, expect, host, prefix } = probe
   const over = new AbortController()
   const { signal } = over
   const late = setTimeout(() => over.abort(), waitMs)
@@ -91,7 +93,11 @@ async function problemOf(
     if (!isNew || config.protocol === 'h2c') {
       if ((await knock(door, signal)) === 'answered') return undefined
     } else {
-      const first = ask({})
+      const askBelow = async (): Promise<number> => {
+        await sleep(PREFIX_MS, undefined, { signal })
+        return ask({ path: prefix + PROBE.path })
+      }
+      const first = Promise.any([ask({}), ...(prefix === undefined ? [] : [askBelow()])])
       const patience = sleep(Math.min(HANDLER_MS, waitMs / 2), 0, { signal })
       // A server without a handler for the request still refuses an unknown expectation by itself.
       if (!(await Promise.race([first, patience]).catch(() => 0)))
