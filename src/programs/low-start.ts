@@ -2,11 +2,12 @@
  * Lets a new process start behind the serving ones: it has a low priority until it is ready. That costs it nothing while a
  * core is idle. Only Linux has the means, and only for a user who may raise a priority again (`LimitNICE` of the units).
  */
-import { readdirSync, writeFileSync } from 'node:fs'
+import { readdirSync } from 'node:fs'
 import { getPriority, setPriority } from 'node:os'
 import { systemText } from '../base/system-files.ts'
 import { warmsUp } from '../base/warm-up.ts'
 import { type ProcessEntry, processEntry, runningProcesses } from './processes.ts'
+import { weighSession } from './session-priority.ts'
 
 /** A thread then gets a tenth of the share of any other. */
 const NICE_STEP = 10
@@ -14,8 +15,6 @@ const NICE_MAX = 19
 const LOW_MS_MAX = 15_000
 /** A process that is being forked has inherited the priority, but cannot be found yet. */
 const FORK_MS_MAX = 1_000
-/** The kernel lets all unprivileged users together change one autogroup in this time. */
-const AUTOGROUP_GAP_MS = 100
 
 /** For how long a start may be low here. Add that to its time limits, because a full machine gives it little meanwhile. */
 export function lowStartMs(): number {
@@ -75,17 +74,13 @@ export class LowStart {
     return all.filter(({ pid }) => pids.has(pid))
   }
 
-  /** With autogroups, the kernel divides the cores among sessions first, and a priority counts only within one (sched(7)). */
   #weighSession(): void {
     if (this.#first!.session !== this.#pid) return
-    const member = this.isLow ? this.#first : this.#processes().find((p) => p.session === this.#pid)
-    try {
-      if (member) writeFileSync(`/proc/${member.pid}/autogroup`, `${this.isLow ? NICE_STEP : 0}`)
-    } catch (error) {
-      const { code } = error as NodeJS.ErrnoException
-      if (code === 'EAGAIN' || code === 'ESRCH')
-        setTimeout(() => this.#weighSession(), AUTOGROUP_GAP_MS).unref()
-    }
+    weighSession(() => {
+      if (this.isLow) return { pid: this.#pid, nice: NICE_STEP }
+      const member = this.#processes().find(({ session }) => session === this.#pid)
+      return member && { pid: member.pid, nice: 0 }
+    })
   }
 }
 

@@ -1,4 +1,4 @@
-/** Loads the modules of a pushed release for a node, whose own process runs no code of authors. */
+/** Loads the modules of a pushed release for a node, whose own process runs no code of authors. The argument is the time for each, in milliseconds. */
 import { writeSync } from 'node:fs'
 import { buffer } from 'node:stream/consumers'
 import { deserialize } from 'node:v8'
@@ -14,8 +14,7 @@ const STDOUT = 1
 useCloudflarePlatform()
 const config = deserialize(await buffer(process.stdin)) as Config
 const problems = new Problems(config.file)
-// A deploy gives the modules the same time.
-const results = await loadModules(config, problems, config.host.requestTimeoutMs)
+const results = await loadModules(config, problems, Number(process.argv[2]))
 for (const { problem } of results) {
   if (problem !== undefined) problems.addAt(config.file, undefined, problem)
 }

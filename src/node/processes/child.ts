@@ -14,6 +14,7 @@ import { environmentForCode } from '../../config/environment.ts'
 import { DEV } from '../../config/running.ts'
 import type { CodeStart } from '../../config/schema/push.ts'
 import type { ChildMethods } from '../../host/control/child-ipc.ts'
+import { guardSessions } from '../../programs/guard.ts'
 import { LowStart } from '../../programs/low-start.ts'
 import type { ResponseQuery } from '../../wire/rpc.ts'
 import type { StartDeps } from './code-images.ts'
@@ -115,8 +116,7 @@ export class Child<Methods> {
         },
       })
       void this.#ended.promise.then(fail)
-      this.#spawn()
-      if (lowMs > 0) this.lowStart = new LowStart(this.pid, lowMs)
+      this.#spawn(lowMs)
     })
   }
 
@@ -189,7 +189,7 @@ export class Child<Methods> {
     return this.#ended.promise
   }
 
-  #fork(): ChildProcess {
+  #fork(detached: boolean): ChildProcess {
     const { files = [], codeStart } = this.#init
     const args = files[0] === undefined ? [] : [String(IMAGE_FILE)]
     // With it, libraries of authors would tell systemd that the node is ready or stops.
@@ -202,13 +202,13 @@ export class Child<Methods> {
       execPath: runningNode(),
       serialization: 'advanced',
       env: { ...(this.#environment?.(env) ?? env), ...own.env },
-      detached: this.#init.detached ?? false,
+      detached,
       execArgv: [...(this.#init.execArgv ?? []), ...devFlags, ...own.execArgv],
       stdio: ['ignore', 'inherit', 'inherit', 'ipc', ...inherited],
     })
   }
 
-  #spawn(): void {
+  #spawn(lowMs: number): void {
     const startedMs = this.#world.clock.nowMs()
     const end = (how: string, signal: NodeJS.Signals | null): void => {
       this.port = 0
@@ -222,7 +222,8 @@ export class Child<Methods> {
     const refused = (error: Error): void => end(`could not be started: ${error.message}`, null)
     let child: ChildProcess
     try {
-      child = this.#fork()
+      // Within the session of the node, a low priority would leave no room to the front or the store.
+      child = this.#fork(this.#init.detached === true || lowMs > 0)
     } catch (error) {
       process.nextTick(refused, error)
       return
@@ -232,6 +233,12 @@ export class Child<Methods> {
       return
     }
     this.#process = child
+    if (lowMs > 0) this.lowStart = new LowStart(child.pid, lowMs)
+    if (lowMs > 0 && !this.#init.detached) {
+      // A signal to the node's process group has to end it, even if it is blocked.
+      guardSessions(this, [child.pid])
+      child.once('exit', () => guardSessions(this))
+    }
     child.on('message', (message) => {
       this.#init.onMessage?.()
       this.ipc.receive(message)

@@ -23,6 +23,7 @@ import type { ServingMember } from '../../member/release-follower.ts'
 import { openCommands } from '../../node/commands/guards.ts'
 import { missingPrograms } from '../../node/commands/missing-programs.ts'
 import { nodeVersionWarnings } from '../../node/commands/node-version.ts'
+import { LowStart, lowStartMs } from '../../programs/low-start.ts'
 import type { Choice, Ledger } from '../shared/ledger.ts'
 import { refuse } from '../shared/manifest.ts'
 import type { Findings } from '../shared/steps.ts'
@@ -277,13 +278,17 @@ async function checkModules(
   // The command has run the build.
   const input = { file, host, classes, tasks, project: project && { ...project, build: undefined } }
   const entry = entryUrl('cli/check/modules-process.ts')
+  const lowMs = isRollback ? 0 : lowStartMs()
   const child = startProcess(
     entry,
-    [],
+    // A deploy gives the modules the same time.
+    [`${lowMs + host.requestTimeoutMs}`],
     serialize({ ...input, keys, codeStart, variables }),
     codeStart ?? {},
   )
-  return [...(project?.warnings ?? []), ...(await resultOf<string[]>(child))]
+  const start = child.pid === undefined ? undefined : new LowStart(child.pid, lowMs)
+  const warnings = await resultOf<string[]>(child).finally(() => start?.end())
+  return [...(project?.warnings ?? []), ...warnings]
 }
 
 async function checkPrograms(config: Config, node: string): Promise<void> {

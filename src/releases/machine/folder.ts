@@ -30,7 +30,7 @@ import {
   releasesOf,
   releasesToKeep,
 } from '../shared/ledger.ts'
-import { lowerPriority } from '../shared/low-priority.ts'
+import { lowerSession } from '../shared/low-priority.ts'
 import { RELEASE_NAME, refuse } from '../shared/manifest.ts'
 import { FOLDER_MARK } from '../shared/project-folder.ts'
 import type { Offer } from '../shared/steps.ts'
@@ -286,8 +286,7 @@ export class ReleaseFolder {
   #start(job: string, releases: readonly string[], input: Readable | Buffer) {
     const args = [job, this.path, this.id, this.#member, ...releases]
     const child = startProcess(entryUrl('releases/machine/disk-process.ts'), args, input)
-    // On Linux, a priority is that of one thread and of those that it starts later.
-    if (child.pid !== undefined) lowerPriority(child.pid)
+    lowerSession(child)
     return child
   }
 }

@@ -30,7 +30,8 @@ export function startProcess(
   const child = spawn(runningNode(), [...own.execArgv, fileURLToPath(entry), ...args], {
     cwd: codeStart?.cwd,
     env: { ...env, ...own.env },
-    detached: runsUserCode,
+    // A low priority counts for other programs only in a session of its own.
+    detached: true,
     stdio: ['pipe', 'pipe', 'pipe', own.file ?? 'ignore'],
   }) as ChildProcessWithoutNullStreams
   // The result of the process tells what it has missed.

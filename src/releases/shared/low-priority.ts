@@ -1,4 +1,6 @@
+import type { ChildProcess } from 'node:child_process'
 import { setPriority } from 'node:os'
+import { weighSession } from '../../programs/session-priority.ts'
 
 /** On a busy machine, the process still gets a tenth of the share of any other process. */
 const NICENESS = 10
@@ -10,4 +12,15 @@ export function lowerPriority(pid = 0): void {
   } catch {
     // The priority is lower already, or the process has ended.
   }
+}
+
+/** The same for a child that has a session of its own. */
+export function lowerSession(child: ChildProcess): void {
+  const { pid } = child
+  if (pid === undefined) return
+  // On Linux, a priority is that of one thread and of those that it starts later.
+  lowerPriority(pid)
+  weighSession(() =>
+    (child.exitCode ?? child.signalCode) === null ? { pid, nice: NICENESS } : undefined,
+  )
 }
