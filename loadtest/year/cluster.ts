@@ -8,6 +8,7 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import type { ClusterMember } from '../../src/admin/api.ts'
+import { lowerSession } from '../../src/releases/shared/low-priority.ts'
 import type { Store } from '../../src/setup/cluster-facts.ts'
 import { configStep } from '../../src/setup/steps.ts'
 import { STORE_PORT, shippedStore } from '../../src/setup/store-steps.ts'
@@ -15,6 +16,7 @@ import { translateClients } from '../../test/addresses/network.ts'
 import { nodeBeside } from '../../test/addresses/rig.ts'
 import { askAdmin } from '../../test/helpers/admin.ts'
 import { cleanEnv, MAIN, type Outcome, startAries } from '../../test/helpers/aries.ts'
+import { leash } from '../../test/helpers/leash.ts'
 import { Machines } from '../../test/helpers/machines.ts'
 import { pair, tlsFile } from '../../test/helpers/tls.ts'
 import { writeFiles } from '../../test/helpers/write-files.ts'
@@ -270,7 +272,10 @@ export class Cluster {
       NODE_EXTRA_CA_CERTS: tlsFile('ca.pem'),
       XDG_CACHE_HOME: join(this.#folder, 'cache'),
     }
-    const command = startAries(args, { cwd: this.project.folder, env, input })
+    const command = startAries(args, { cwd: this.project.folder, env, input, detached: true })
+    leash(command.child)
+    // That computer has cores of its own.
+    lowerSession(command.child)
     const deadline = AbortSignal.timeout(COMMAND_TIMEOUT_MS)
     deadline.onabort = () => command.kill('SIGKILL')
     const outcome = await command.ended

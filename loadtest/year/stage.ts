@@ -1,4 +1,5 @@
 /** Sets up the cluster of `aries setup` with its clients, and looks for each write at the end. */
+import { execFileSync } from 'node:child_process'
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
@@ -65,6 +66,8 @@ export async function onStage(
     process.exit(1)
   }
   await enterOwnNetwork()
+  // Clients that wait for a core would send less, and measure their own delay. Their CPU time still counts as load.
+  execFileSync('chrt', ['--reset-on-fork', '--rr', '--pid', '1', `${process.pid}`])
   const folder = resolve(logs ?? mkdtempSync(join(tmpdir(), 'aries-year-')))
   mkdirSync(folder, { recursive: true })
   const faults: string[] = []

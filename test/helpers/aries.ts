@@ -1,5 +1,5 @@
 /** The `aries` command as a process. */
-import { spawn } from 'node:child_process'
+import { type ChildProcess, spawn } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
 
 export const MAIN = fileURLToPath(new URL('../../src/cli/bin.js', import.meta.url))
@@ -22,6 +22,12 @@ export interface RunOptions {
   readonly cwd?: string
 }
 
+interface StartOptions extends RunOptions {
+  readonly input?: string | undefined
+  /** In a session of its own. */
+  readonly detached?: boolean
+}
+
 /** The environment without what tap passes on to children. */
 export function cleanEnv(env: Record<string, string> = {}): NodeJS.ProcessEnv {
   const { PATH, HOME, ARIES_WARM_UP } = process.env
@@ -35,6 +41,7 @@ export function inheritedEnv(): NodeJS.ProcessEnv {
 }
 
 export interface RunningCommand {
+  readonly child: ChildProcess
   readonly ended: Promise<Outcome>
   /** What it has printed so far. */
   readonly stdout: () => string
@@ -47,10 +54,11 @@ export interface RunningCommand {
 /** Starts `aries` as a process of its own, with `input` as its standard input, or without one. */
 export function startAries(
   args: readonly string[],
-  { cwd, env, input }: RunOptions & { readonly input?: string | undefined } = {},
+  { cwd, env, input, detached }: StartOptions = {},
 ): RunningCommand {
   const child = spawn(process.execPath, [MAIN, ...args], {
     cwd,
+    detached,
     env: cleanEnv(env),
     stdio: [input === undefined ? 'ignore' : 'pipe', 'pipe', 'pipe'],
   })
@@ -69,6 +77,7 @@ export function startAries(
     child.on('close', (code) => resolve({ code, stdout, stderr }))
   })
   return {
+    child,
     ended,
     stdout: () => stdout,
     stderr: () => stderr,
