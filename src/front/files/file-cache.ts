@@ -12,7 +12,7 @@ interface CachedFile {
   readonly untilMs: number
 }
 
-/** Caches files for `CACHE_MS`: small ones in memory, large ones as open files. */
+/** Caches small files in memory, and large ones as open files. */
 export class FileCache {
   /** The oldest first. */
   readonly #cache = new Map<string, CachedFile>()
@@ -28,14 +28,14 @@ export class FileCache {
     return undefined
   }
 
-  /** Opens a file. Concurrent calls for the same key share one `read`. */
-  open(key: string, read: () => Promise<ServedFile>): Promise<ServedFile> {
+  /** Opens a file. Concurrent calls for the same key share one `read`. A large file stays only for `CACHE_MS`. */
+  open(key: string, read: () => Promise<ServedFile>, cacheMs = CACHE_MS): Promise<ServedFile> {
     const running = this.#opening.get(key)
     if (running !== undefined) return running
-    const untilMs = performance.now() + CACHE_MS
+    const beganMs = performance.now()
     const opening = read()
       .then((file) => {
-        this.#add(key, { file, untilMs })
+        this.#add(key, { file, untilMs: beganMs + (file.isOpen ? CACHE_MS : cacheMs) })
         return file
       })
       .finally(() => this.#opening.delete(key))

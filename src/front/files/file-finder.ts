@@ -16,6 +16,8 @@ import { gaveAlike, otherReleases } from './kept-assets.ts'
 
 /** How long found and read files are cached. In development not at all, so that authors see their changes. */
 export const CACHE_MS = process.env[DEV] === '1' ? 0 : 1_000
+/** The same for the files of a pushed release, which do not change. On full cores, a look at the disk is slow. */
+const PUSHED_CACHE_MS = 60_000
 const CACHED_MAX = 1_000
 /** Longer paths are looked up each time. */
 const CACHED_PATH_LENGTH_MAX = 1_024
@@ -95,14 +97,22 @@ export class FileFinder {
     const found = this.#private?.current().then(lookUp) ?? lookUp()
     if (path.length > CACHED_PATH_LENGTH_MAX) return found
     if (this.#cache.size >= CACHED_MAX) this.#cache.clear()
-    const next: { readonly untilMs: number; found: Found | Promise<Found> } = {
+    const next: { untilMs: number; found: Found | Promise<Found> } = {
       untilMs: nowMs + CACHE_MS,
       found,
     }
     // A copy, because `path` may be a part of a long head, which would stay in memory.
     this.#cache.set(Buffer.from(path, 'latin1').toString('latin1'), next)
     // Later calls get the result without a wait.
-    return found.then((result) => (next.found = result))
+    return found.then((result) => {
+      if (result?.kind === 'file') next.untilMs = nowMs + this.cacheMsOf(result.path)
+      return (next.found = result)
+    })
+  }
+
+  /** For how long the file with this real path may be cached. */
+  cacheMsOf(path: string): number {
+    return this.#pushed && isBelow(path, this.#pushed.root) ? PUSHED_CACHE_MS : CACHE_MS
   }
 
   clearCache(): void {

@@ -150,7 +150,9 @@ export class FileServer implements ServedFolder {
   async #open(found: FoundFile, coding: Coding | undefined): Promise<ServedFile | undefined> {
     const key = keyOf(found, coding)
     try {
-      return this.#files.get(key) ?? (await this.#files.open(key, () => this.#read(found, coding)))
+      const read = () => this.#read(found, coding)
+      const cacheMs = this.#finder.cacheMsOf(found.path)
+      return this.#files.get(key) ?? (await this.#files.open(key, read, cacheMs))
     } catch (thrown) {
       const { code } = thrown as NodeJS.ErrnoException
       if (code === 'ENOENT') return undefined
