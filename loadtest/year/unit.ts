@@ -1,4 +1,4 @@
-/** Runs a program as systemd runs the shipped units: `Restart=on-failure`, `RestartSec=1` and `KillMode=mixed`. */
+/** Runs a program as systemd runs the shipped units: `Restart=on-failure`, `RestartSec=1`, `KillMode=mixed` and `Nice`. */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { closeSync, openSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -11,8 +11,12 @@ const STOP_TIMEOUT_SECONDS = 90
 
 /** The `TimeoutStopSec` of a unit file in `config/deploy/`. */
 export function stopTimeoutMsOf(file: string): number {
+  return 1_000 * Number(settingOf(file, 'TimeoutStopSec') ?? STOP_TIMEOUT_SECONDS)
+}
+
+function settingOf(file: string, name: string): string | undefined {
   const unit = readFileSync(join(import.meta.dirname, '../../config/deploy', file), 'utf8')
-  return 1_000 * Number(/^TimeoutStopSec=(.*)$/m.exec(unit)?.[1] ?? STOP_TIMEOUT_SECONDS)
+  return new RegExp(`^${name}=(.*)$`, 'm').exec(unit)?.[1]
 }
 
 export interface UnitInit {
@@ -39,10 +43,11 @@ export class Unit {
   }
 
   start(): void {
-    const { command, cwd, env, logFile } = this.#init
+    const { file, command, cwd, env, logFile } = this.#init
     const log = openSync(logFile, 'a')
     const stdio = ['ignore' as const, log, log]
-    const child = spawn(command[0]!, command.slice(1), { cwd, env, stdio, detached: true })
+    const nice = settingOf(file, 'Nice') ?? '0'
+    const child = spawn('nice', ['-n', nice, ...command], { cwd, env, stdio, detached: true })
     closeSync(log)
     leash(child)
     this.#child = child

@@ -18,6 +18,7 @@ import type { Running, RunOptions } from '../config/running.ts'
 import type { Config } from '../config/schema.ts'
 import { adminBindOf, adminHostOf } from '../config/text/places.ts'
 import { createAdminServer, createMember, type ProcessMember } from '../member/process-parts.ts'
+import { raiseOwnSession } from '../programs/session-priority.ts'
 import type { NodeStatusInfo } from '../wire/rpc.ts'
 import type { VirtualAddresses } from './addresses/virtual-addresses.ts'
 import { Front, type StopPace } from './front.ts'
@@ -231,6 +232,7 @@ class RunningFront implements Running {
     if (!this.#isDev) watch.start(new SickFront({ watch, front: this.#front, addresses }))
     clusterKeys.watch(gossip, (changed) => this.#apply(changed))
     await this.#front.files.refresh()
+    raiseOwnSession(IS_SUPERVISED ? process.ppid : process.pid)
     this.#log.info(
       { version: VERSION, admin: entry.admin, sockets: this.#front.sockets },
       'front is up',
