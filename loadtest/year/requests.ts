@@ -16,6 +16,8 @@ const ACCOUNTS = 23
 const OBJECTS = 11
 const TOKENS = 40
 const AUDITORS = 8
+/** As in browsers, and less than the front allows. With undici's 4 s, each short delay would cost new handshakes. */
+const IDLE_MS = 60_000
 
 export interface Program {
   /** Does the piece of work with this number. */
@@ -38,7 +40,8 @@ class Http {
   readonly #agent: Agent
 
   constructor(allowH2 = false) {
-    this.#agent = new Agent({ connect: TLS, allowH2, bodyTimeout: PATIENCE_MS })
+    const times = { bodyTimeout: PATIENCE_MS, keepAliveTimeout: IDLE_MS }
+    this.#agent = new Agent({ connect: TLS, allowH2, ...times })
   }
 
   async open(path: string, body?: string) {
