@@ -16,6 +16,7 @@ import type { CodeStart } from '../../config/schema/push.ts'
 import type { ChildMethods } from '../../host/control/child-ipc.ts'
 import { guardSessions } from '../../programs/guard.ts'
 import { LowStart } from '../../programs/low-start.ts'
+import { endGroupAtExit } from '../../programs/own-groups.ts'
 import type { ResponseQuery } from '../../wire/rpc.ts'
 import type { StartDeps } from './code-images.ts'
 import { LoadOutcome } from './load-outcome.ts'
@@ -238,6 +239,7 @@ export class Child<Methods> {
       // A signal to the node's process group has to end it, even if it is blocked.
       guardSessions(this, [child.pid])
       child.once('exit', () => guardSessions(this))
+      endGroupAtExit(child)
     }
     child.on('message', (message) => {
       this.#init.onMessage?.()

@@ -10,6 +10,7 @@ import { ownFilesForChild } from '../../base/own-files.ts'
 import { signalGroup } from '../../base/signals.ts'
 import { environmentForCode } from '../../config/environment.ts'
 import type { CodeStart } from '../../config/schema/push.ts'
+import { endGroupAtExit } from '../../programs/own-groups.ts'
 import { refuse } from '../shared/manifest.ts'
 
 const OWN_FILES = 3
@@ -36,6 +37,8 @@ export function startProcess(
   }) as ChildProcessWithoutNullStreams
   // The result of the process tells what it has missed.
   child.on('error', () => undefined)
+  // A writer that outlived its member would work on the draft of the next one.
+  endGroupAtExit(child)
   if (runsUserCode) child.on('exit', () => signalGroup(child.pid!, 'SIGKILL'))
   pipeline(Buffer.isBuffer(input) ? [input] : input, child.stdin).catch(() => undefined)
   return child
