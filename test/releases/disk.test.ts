@@ -9,13 +9,17 @@ import {
   statSync,
   writeFileSync,
 } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { getPriority, tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { Readable } from 'node:stream'
+import { PassThrough, Readable } from 'node:stream'
 import t from 'tap'
+import { runningProcesses } from '../../src/programs/processes.ts'
 import { ReleaseFolder } from '../../src/releases/machine/folder.ts'
 import { type Entry, LIMITS, nameOf, parseManifest } from '../../src/releases/shared/manifest.ts'
+import { until } from '../helpers/until.ts'
 
+// Beside other tests, a writer in a low session is slow.
+process.env['ARIES_WARM_UP'] = 'off'
 const root = mkdtempSync(join(tmpdir(), 'aries-releases-'))
 t.teardown(() => {
   execFileSync('chmod', ['-R', 'u+w', root])
@@ -148,4 +152,23 @@ t.test('after a failed flush of the file system, no later one is trusted', async
   await other.fill(release, stream('last'))
   t.ok(other.has(release), 'each file is flushed instead')
   t.equal(readFileSync(calls, 'utf8'), 'call\n')
+})
+
+const lowers = { skip: process.platform !== 'linux' || getPriority() >= 10 }
+
+t.test('the writer has a session and a low priority, unless it is urgent', lowers, async (t) => {
+  const own = await ReleaseFolder.create(join(root, 'paced'), 'n1')
+  const text = textOf([])
+  const writer = () =>
+    runningProcesses().find(({ pid, parent, session }) => parent === process.pid && session === pid)
+  for (const isUrgent of [false, true]) {
+    own.isUrgent = () => isUrgent
+    const manifest = new PassThrough()
+    t.teardown(() => void manifest.destroy())
+    const offered = own.offer(nameOf(text), manifest)
+    await until('the writer runs', () => writer() !== undefined, 20_000)
+    t.equal(getPriority(writer()!.pid), isUrgent ? getPriority() : 10)
+    manifest.end(text)
+    await offered
+  }
 })

@@ -24,7 +24,7 @@ import { openCommands } from '../../node/commands/guards.ts'
 import { missingPrograms } from '../../node/commands/missing-programs.ts'
 import { nodeVersionWarnings } from '../../node/commands/node-version.ts'
 import { LowStart, lowStartMs } from '../../programs/low-start.ts'
-import type { Choice, Ledger } from '../shared/ledger.ts'
+import { type Choice, isUrgent, type Ledger } from '../shared/ledger.ts'
 import { refuse } from '../shared/manifest.ts'
 import type { Findings } from '../shared/steps.ts'
 import { beforeProblemOf, withheldVariablesOf } from './before-jobs.ts'
@@ -270,7 +270,7 @@ async function storeProblemOf({ store: url }: Config, log: Logger): Promise<stri
 
 async function checkModules(
   config: Config,
-  { folder, release, isRollback }: Check,
+  { folder, ledger, release, isRollback }: Check,
 ): Promise<string[]> {
   const { addOnProblem } = await folder.summaryOf(release)
   if (addOnProblem && !isRollback) refuse(addOnProblem)
@@ -278,7 +278,7 @@ async function checkModules(
   // The command has run the build.
   const input = { file, host, classes, tasks, project: project && { ...project, build: undefined } }
   const entry = entryUrl('cli/check/modules-process.ts')
-  const lowMs = isRollback ? 0 : lowStartMs()
+  const lowMs = isRollback || isUrgent(ledger) ? 0 : lowStartMs()
   const child = startProcess(
     entry,
     // A deploy gives the modules the same time.

@@ -21,6 +21,7 @@ import { z } from 'zod'
 import { entryUrl } from '../../base/child-process.ts'
 import { AriesError } from '../../base/errors.ts'
 import { reasonOf } from '../../base/files.ts'
+import { warmsUp } from '../../base/warm-up.ts'
 import {
   choiceSchema,
   EMPTY_LEDGER,
@@ -39,6 +40,8 @@ import { resultOf, startProcess } from './own-process.ts'
 
 export const RECORD_ENDING = '.member.json'
 const BOOT_ID_FILE = '/proc/sys/kernel/random/boot_id'
+/** On a machine that is always full, a low session gets too little to end a long job within the time of a step. */
+const LOW_SESSION_MS = 15_000
 
 const recordSchema = z.object({
   ledger: ledgerSchema,
@@ -54,6 +57,8 @@ export class ReleaseFolder {
   /** Without symbolic links, as Node names modules. */
   readonly path: string
   readonly id: string
+  /** Whether a job that starts now has the usual priority. */
+  isUrgent = (): boolean => false
   readonly #member: string
   #draftJob: Promise<unknown> = Promise.resolve()
   #wantsSpare: 'soon' | 'now' | undefined
@@ -286,7 +291,7 @@ export class ReleaseFolder {
   #start(job: string, releases: readonly string[], input: Readable | Buffer) {
     const args = [job, this.path, this.id, this.#member, ...releases]
     const child = startProcess(entryUrl('releases/machine/disk-process.ts'), args, input)
-    lowerSession(child)
+    if (!this.isUrgent()) lowerSession(child, warmsUp() ? LOW_SESSION_MS : 0)
     return child
   }
 }

@@ -10,7 +10,7 @@ import type { Config } from '../../config/schema.ts'
 import { adminBindOf, type OwnAddress, withOwnAddress } from '../../config/text/places.ts'
 import { formatFile } from '../../config/text/problems.ts'
 import type { ReleaseFollower } from '../../member/release-follower.ts'
-import { historyOf } from '../shared/ledger.ts'
+import { historyOf, isUrgent } from '../shared/ledger.ts'
 import { answerStep } from './answers.ts'
 import { ReleaseFolder } from './folder.ts'
 import { Follower } from './follower.ts'
@@ -48,6 +48,7 @@ export async function startFollower(start: MemberStart): Promise<StartedFollower
   const folder = await ReleaseFolder.create(lastFolder ?? (await readMachine(source)).folder!, id)
   const loader = new Loader(source, folder)
   const follower = new Follower({ id, role, loader, folder, log, record: await folder.record() })
+  folder.isUrgent = () => isUrgent(follower.ledger)
   if (lastFolder === undefined) {
     const machine = await follower.readMachine()
     await follower.catchUp()

@@ -121,6 +121,11 @@ export function runningAttempt({ history }: Ledger): Attempt | undefined {
   return last?.outcome === 'running' ? last : undefined
 }
 
+/** A rollback or a forced push without a trial is running, and nothing may slow it. */
+export function isUrgent(ledger: Ledger): boolean {
+  return runningAttempt(ledger)?.isUrgent === true
+}
+
 export function outcomeWithoutCommand({ outcome, isFinal }: Attempt): Attempt['outcome'] {
   if (outcome !== 'running') return outcome
   return isFinal ? 'accepted' : 'interrupted'

@@ -14,13 +14,20 @@ export function lowerPriority(pid = 0): void {
   }
 }
 
-/** The same for a child that has a session of its own. */
-export function lowerSession(child: ChildProcess): void {
+/** The same for a child that has a session of its own. That session has its usual weight again after `forMs`. */
+export function lowerSession(child: ChildProcess, forMs?: number): void {
   const { pid } = child
   if (pid === undefined) return
   // On Linux, a priority is that of one thread and of those that it starts later.
   lowerPriority(pid)
-  weighSession(() =>
-    (child.exitCode ?? child.signalCode) === null ? { pid, nice: NICENESS } : undefined,
-  )
+  if (forMs === 0) return
+  let nice = NICENESS
+  const weigh = (): void =>
+    weighSession(() => ((child.exitCode ?? child.signalCode) === null ? { pid, nice } : undefined))
+  weigh()
+  if (forMs === undefined) return
+  setTimeout(() => {
+    nice = 0
+    weigh()
+  }, forMs).unref()
 }
