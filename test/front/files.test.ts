@@ -1,11 +1,13 @@
 import { execFileSync, spawnSync } from 'node:child_process'
-import { chmodSync } from 'node:fs'
+import { chmodSync, realpathSync, rmSync, symlinkSync } from 'node:fs'
 import type { IncomingHttpHeaders } from 'node:http'
 import { join } from 'node:path'
 import t from 'tap'
 import { answerTo } from '../../src/base/file-conditions.ts'
+import { FileFinder } from '../../src/front/files/file-finder.ts'
 import { acceptedCodings } from '../../src/route/codings.ts'
 import { LEAVE_ROOT, publicFolder } from '../helpers/other-user.ts'
+import { until } from '../helpers/until.ts'
 
 const MODULE = new URL('../../src/front/files/missing-files.ts', import.meta.url).href
 
@@ -61,6 +63,29 @@ t.test('files that the process cannot read get 404', (t) => {
   t.equal(String(stdout), '[ undefined, 0 ]\n')
   t.end()
 })
+
+t.test(
+  'the files of a pushed release stay cached, but not those of its linked folders',
+  async (t) => {
+    const folder = realpathSync(publicFolder(t, 'releases/a/app.js', 'uploads/photo.png'))
+    const root = join(folder, 'releases/a')
+    const links = [join(root, 'uploads')]
+    symlinkSync(join(folder, 'uploads'), links[0]!)
+    const pushed = { root, links, keptFolder: folder, routes: [], keepAssetsMs: 0 }
+    const finder = new FileFinder({ files: root, index: 'index.html' }, pushed)
+    for (const name of ['/app.js', '/uploads/photo.png']) {
+      t.ok(await finder.find(name))
+      rmSync(join(root, name))
+    }
+    await until(
+      'the upload is gone',
+      async () => !(await finder.find('/uploads/photo.png')),
+      20_000,
+    )
+    t.ok(await finder.find('/app.js'))
+    t.equal(finder.cacheMsOf(join(folder, 'releases/ab/app.js')), 1_000, 'nor the assets of others')
+  },
+)
 
 t.test('answers conditions and ranges', (t) => {
   const version = { etag: '"a"', modifiedMs: Date.UTC(2026, 0, 2) + 345, bytes: 10 }

@@ -1,15 +1,18 @@
 /** Real processes get their priority back. */
-import { spawnSync } from 'node:child_process'
+import { spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
-import { globSync } from 'node:fs'
+import { existsSync, globSync, readFileSync } from 'node:fs'
 import { getPriority } from 'node:os'
-import { basename } from 'node:path'
-import t from 'tap'
+import { basename, join } from 'node:path'
+import { pathToFileURL } from 'node:url'
+import t, { type Test } from 'tap'
 import { VirtualClock } from '../../src/base/virtual-clock.ts'
 import { Supervisor } from '../../src/node/processes/supervisor.ts'
 import { lowStartMs } from '../../src/programs/low-start.ts'
-import { runningProcesses } from '../../src/programs/processes.ts'
+import { processEntry, runningProcesses } from '../../src/programs/processes.ts'
 import { Program } from '../../src/programs/program.ts'
+import { lowerSession } from '../../src/releases/shared/low-priority.ts'
+import { isAlive } from '../helpers/exit.ts'
 import { until } from '../helpers/until.ts'
 
 process.env['ARIES_WARM_UP'] = 'on'
@@ -92,4 +95,80 @@ t.test('no process has a low priority while workers wait for it', { skip }, asyn
   t.same(areLow(), [false, true])
   hosts.retireCurrent()
   t.same(areLow(), [false, false])
+})
+
+const source = (path: string): string => new URL(`../../src/${path}`, import.meta.url).href
+const nodeWith = (code: string): string[] => [process.execPath, '--input-type=module', '-e', code]
+
+/** A node whose host starts low, starts a program, and is then blocked or ends. */
+async function nodeWithHost(t: Test, then: 'is blocked' | 'ends') {
+  const host = `import { spawn } from 'node:child_process'
+const { pid } = spawn('sleep', ['60'], { stdio: 'ignore' })
+process.send({ pids: [process.pid, pid] }, () =>
+  ${then === 'ends' ? 'process.exit()' : 'Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 60_000)'})`
+  const entry = pathToFileURL(join(t.testdir({ 'host.mjs': host }), 'host.mjs'))
+  const [file, ...args] =
+    nodeWith(`import { VirtualClock } from '${source('base/virtual-clock.ts')}'
+import { Child } from '${source('node/processes/child.ts')}'
+const init = { role: 'host', entry: new URL('${entry}'), setup: {}, onExit: () => {} }
+const child = new Child({ log: console, world: { clock: new VirtualClock() } }, init)
+child.ipc.receive = async ({ pids }) => {
+  ${then === 'ends' ? 'await child.ended' : ''}
+  process.send(pids)
+}
+child.start(60_000).catch(() => {})
+process.on('SIGINT', () => process.exit()).on('disconnect', () => process.exit())`)
+  const node = spawn(file!, args, { detached: true, stdio: ['ignore', 'ignore', 'inherit', 'ipc'] })
+  const [pids] = (await once(node, 'message')) as [[host: number, program: number]]
+  t.teardown(() => {
+    node.kill('SIGKILL')
+    for (const pid of pids.filter(isAlive)) process.kill(pid, 'SIGKILL')
+  })
+  return { group: -node.pid!, pids }
+}
+
+t.test('a low host has its own session, and is killed with its node', { skip }, async (t) => {
+  const { group, pids } = await nodeWithHost(t, 'is blocked')
+  t.equal(processEntry(pids[0])?.session, pids[0])
+  process.kill(group, 'SIGKILL')
+  await until('the host and its program end', () => !pids.some(isAlive), 20_000)
+})
+
+t.test('the program of a low host outlives that host, but not Ctrl-C', { skip }, async (t) => {
+  const { group, pids } = await nodeWithHost(t, 'ends')
+  t.ok(isAlive(pids[1]))
+  process.kill(group, 'SIGINT')
+  await until('the program ends', () => !isAlive(pids[1]), 20_000)
+})
+
+const hasAutogroups = existsSync('/proc/self/autogroup')
+
+t.test('the session of a writer is low only for a while', { skip: !hasAutogroups }, async (t) => {
+  for (const forMs of [600_000, 1]) {
+    const child = spawn('sleep', ['60'], { detached: true, stdio: 'ignore' })
+    t.teardown(() => void child.kill())
+    lowerSession(child, forMs)
+    const nice = forMs === 1 ? 0 : 10
+    await until(`its nice value is ${nice}`, () =>
+      readFileSync(`/proc/${child.pid}/autogroup`, 'utf8').endsWith(`nice ${nice}\n`),
+    )
+  }
+})
+
+const mayLead = spawnSync('nice', ['-n', '-5', 'nice'], { encoding: 'utf8' }).stdout === '-5\n'
+const leads = {
+  skip: !(mayLead && hasAutogroups) && 'this needs autogroups, and the right to a raised priority',
+}
+
+t.test('a front passes a raised priority on only to a session of its own', leads, (t) => {
+  const front = nodeWith(`import { readFileSync } from 'node:fs'
+import { raiseOwnSession } from '${source('programs/session-priority.ts')}'
+raiseOwnSession(process.pid)
+process.on('exit', () => console.log(readFileSync('/proc/self/autogroup', 'utf8')))`)
+  const sessionOf = (...command: string[]): string =>
+    spawnSync('setsid', ['--wait', ...command, ...front], { encoding: 'utf8' }).stdout
+  t.match(sessionOf('nice', '-n', '-5'), /nice -5$/m)
+  t.match(sessionOf('nice', '-n', '5'), /nice 0$/m)
+  t.match(sessionOf('sh', '-c', 'nice -n -5 "$@"; true', 'sh'), /nice 0$/m, 'that of a shell')
+  t.end()
 })
