@@ -106,7 +106,8 @@ export class FileFinder {
     // Later calls get the result without a wait.
     return found.then((result) => {
       if (result?.kind === 'file') next.untilMs = nowMs + this.cacheMsOf(result.path)
-      return (next.found = result)
+      next.found = result
+      return result
     })
   }
 
