@@ -275,3 +275,31 @@ routes:
     'curl -k https://127.0.0.1:18443/legacy/',
   ])
 })
+
+async function bannerOfCommand(t: Test, more = ''): Promise<string> {
+  const { config: file } = configFolder(t.testdir(), {
+    config: `${CONFIG}commands: { clock: node clock.js }\n${more}`,
+  })
+  const init = { pids: new Map(), upstreams: [], taken: [], logFolder: '/l', readyMs: 1 }
+  return bannerText({ ...init, config: await loadConfig(file) })
+}
+
+t.test('says whether a saved file restarts a command', async (t) => {
+  t.match(await bannerOfCommand(t), /^ {2}the commands restart when you save a source file$/m)
+  t.match(
+    await bannerOfCommand(t, 'dev: { restartCommands: false }\n'),
+    /aries deploy.* restarts a command; a saved file does not$/m,
+  )
+})
+
+t.test('suggests npx only if a package manager has started it', async (t) => {
+  const before = process.env['npm_config_user_agent']
+  t.teardown(() => {
+    if (before === undefined) delete process.env['npm_config_user_agent']
+    else process.env['npm_config_user_agent'] = before
+  })
+  process.env['npm_config_user_agent'] = 'npm/12.0.0'
+  t.match(await bannerOfCommand(t), /^ {2}npx aries status/m)
+  delete process.env['npm_config_user_agent']
+  t.match(await bannerOfCommand(t), /^ {2}aries status/m)
+})

@@ -42,17 +42,24 @@ export function bannerText(init: BannerInit): string {
     '',
     bold('LOOK'),
     `  http://${flag}/ in a browser`,
-    `  npx aries status${option}`,
-    `  npx aries ps${option}`,
+    `  ${ariesCommand()} status${option}`,
+    `  ${ariesCommand()} ps${option}`,
     `  logs in ${formatFile(logFolder)}; Ctrl-C ends everything`,
     ...reloadLines(config, option),
   ].join('\n')
 }
 
-function reloadLines({ tasks, classes, commands }: Config, option: string): string[] {
+/** Where npm has not installed Aries, `npx aries` would ask the registry, which could have a stranger's package. */
+export function ariesCommand(): string {
+  return process.env['npm_config_user_agent'] ? 'npx aries' : 'aries'
+}
+
+function reloadLines({ tasks, classes, commands, dev }: Config, option: string): string[] {
   const ofModules = '  a changed module of a task or a worker is deployed when it is saved'
   if (!commands) return [ofModules]
-  const ofCommands = `  npx aries deploy${option} restarts a command; a saved file does not`
+  const ofCommands = dev.restartCommands
+    ? '  the commands restart when you save a source file'
+    : `  ${ariesCommand()} deploy${option} restarts a command; a saved file does not`
   return tasks.size + classes.size > 0 ? [ofModules, ofCommands] : [ofCommands]
 }
 

@@ -12,7 +12,7 @@ import type { ClusterMap, Config } from '../../config/schema.ts'
 import { formatFile } from '../../config/text/problems.ts'
 import type { GivenConfig } from '../members/given-config.ts'
 import { EXIT } from '../terminal/output.ts'
-import { UPSTREAMS_ID } from './banner.ts'
+import { ariesCommand, UPSTREAMS_ID } from './banner.ts'
 import { type ChildHandlers, DevChild } from './child.ts'
 import { FrontRun } from './front-run.ts'
 import { ProcessRun, type Run } from './process-run.ts'
@@ -124,7 +124,9 @@ export class DevCluster {
     this.#current = { config, fingerprints: new Map() }
     for (const { id } of config.map.nodes) {
       if (!before.has(id))
-        this.#print(`${id} is in the cluster file now; start it with: npx aries node --id ${id}`)
+        this.#print(
+          `${id} is in the cluster file now; start it with: ${ariesCommand()} node --id ${id}`,
+        )
     }
   }
 
