@@ -121,7 +121,7 @@ export function linkRefusals(
       const { first, last } = PORTS
       return [
         `${destination}: ${from.join(' and ')} cannot reach it at ${hosts[i]} by ${kinds.join(', ')}; let them in at TCP and UDP ports ${first} to ${last} and with ping, in the firewall of your provider and in that of the machine:`,
-        `  nftables: ip saddr { ${from.join(', ')} } meta l4proto { tcp, udp } th dport ${first}-${last} accept; icmp type echo-request accept`,
+        `  nftables, in the input chain of /etc/nftables.conf, before \`systemctl reload nftables\`: ip saddr { ${from.join(', ')} } meta l4proto { tcp, udp } th dport ${first}-${last} accept; icmp type echo-request accept`,
         `  ufw: ${from.map((host) => `ufw allow from ${host}`).join('; ')}`,
       ]
     }

@@ -182,7 +182,7 @@ t.test('the addresses follow from the test of each pair', async (t) => {
     tested(linksIn('10.0.0').filter(({ to, kind }) => to + kind !== '10.0.0.2UDP')).refusals,
     [
       /m2: 10.0.0.1 and 10.0.0.3 cannot reach it at 10.0.0.2 by UDP;/,
-      /nftables: ip saddr \{ 10.0.0.1, 10.0.0.3 \}/,
+      /nftables, in the input chain of \/etc\/nftables.conf, .*: ip saddr \{ 10.0.0.1, 10.0.0.3 \}/,
       /ufw allow from 10.0.0.1;/,
     ],
   )

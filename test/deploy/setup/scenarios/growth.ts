@@ -67,7 +67,7 @@ export default async (t: Test, lab: Lab): Promise<void> => {
       /10.0.1.1 and 10.0.2.1 cannot reach it at 10.0.3.1 by TCP, UDP, ping/,
     )
     await c.run(
-      `sed -i '/tcp dport { 22/a ${/nftables: (.*)/.exec(refusal)![1]}' /etc/nftables.conf; systemctl reload nftables`,
+      `sed -i '/tcp dport { 22/a ${/nftables.*: (ip saddr .*)/.exec(refusal)![1]}' /etc/nftables.conf; systemctl reload nftables`,
     )
     const rules = await c.run('nft --numeric list table inet filter')
     const schedule = await yearly()
