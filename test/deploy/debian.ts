@@ -161,6 +161,12 @@ export class Debian {
     return ['--target', this.#init, ...namespaces, 'env', '-i', ...ENV, 'bash', '-ec']
   }
 
+  /** Functions for bash with which the `ssh` and `scp` of a guide reach this Debian, until the next boot. */
+  get standIns(): string {
+    return `ssh() { shift; nsenter ${this.entry.join(' ')} "$*"; }
+      scp() { to=\${!#}; for file in "\${@:1:$#-1}"; do ssh - "cat > \${to#*:}\${file##*/}" < "$file"; done; }`
+  }
+
   /** Runs a script as root, until its first command that fails. */
   try(script: string): Promise<Outcome> {
     const args = [...this.entry, script]

@@ -96,8 +96,7 @@ async function get(path: string, host = machines.address(0)): Promise<string> {
 
 /** Runs commands of the guide in the project. `ssh` and `scp` reach the machine `i`. */
 async function shell(commands: string, i?: number): Promise<string> {
-  const standIns = `ssh() { shift; nsenter ${i === undefined ? '' : debians[i]!.entry.join(' ')} "$*"; }
-    scp() { to=\${!#}; for file in "\${@:1:$#-1}"; do ssh - "cat > \${to#*:}\${file##*/}" < "$file"; done; }`
+  const standIns = i === undefined ? '' : debians[i]!.standIns
   const options = { cwd: project, env: cleanEnv() }
   return (await promisify(execFile)('bash', ['-ec', `${standIns}\n${commands}`], options)).stdout
 }
