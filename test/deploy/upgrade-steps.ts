@@ -84,6 +84,7 @@ t.teardown(async () => {
 })
 
 let key = ''
+let firstRelease = ''
 /** The version that `aries` is on the operator's computer. */
 let installed: 'last' | 'today' = 'last'
 
@@ -101,11 +102,12 @@ function shell(commands: string, debian?: Debian): Promise<Outcome> {
   })
 }
 
-async function succeeds(t: Test, commands: string, debian?: Debian): Promise<void> {
+async function succeeds(t: Test, commands: string, debian?: Debian): Promise<string> {
   const { code, stdout, stderr } = await shell(commands, debian)
   // TAP cannot bear the carriage returns of dpkg.
   t.comment((stderr + stdout).replaceAll('\r', ''))
   t.equal(code, 0, commands.split('\n')[0]!)
+  return stderr + stdout
 }
 
 /** Installs the package of the folder on the operator's computer, and saves it for the servers. */
@@ -207,9 +209,10 @@ await step(`the guide of ${LAST_RELEASE.version} sets the cluster up`, async (t)
     await succeeds(t, SET_UP.replace(UNITS[0]!, UNITS[i]!), debian)
   }
   await Promise.all(debians.map(setUp))
-  await succeeds(t, 'aries push')
+  firstRelease = /release (\w+) is accepted/.exec(await succeeds(t, 'aries push'))![1]!
   await hasStandby()
   clients.push(...writes.map((_, i) => keepAsking(i)))
+  await until('each counter is in use', async () => !writes.includes(0), PATIENCE_MS)
 })
 
 // Steps 1, 2 and 4 ask nothing of the guide's configuration and of the Debian package.
@@ -248,6 +251,11 @@ await step('a push and a rollback', async (t) => {
   t.match(await ask(`http://${VIRTUAL_IP}/hello`), /^welcome to/)
   await succeeds(t, 'aries rollback')
   t.match(await ask(`http://${VIRTUAL_IP}/hello`), /^hello from/)
+})
+
+// It lacks the change of step 3, and the members have to start from it in the next step.
+await step('a rollback to the first release', async (t) => {
+  await succeeds(t, `aries rollback ${firstRelease}`)
 })
 
 await step('the new units take effect', async (t) => {
