@@ -4,7 +4,7 @@ import { Batcher } from '../../batcher.ts'
 import type { BeginLoad, LoadedWorker, Section } from '../../store.ts'
 import { newestWith, WORKER } from './records.ts'
 import type { Row, Session } from './session.ts'
-import { CONNECTIONS_AHEAD } from './url.ts'
+import { CONNECTIONS_KEPT } from './url.ts'
 
 /** Limits concurrent work. `pg.Pool` would open a connection for each waiting query, and wait for that one. */
 class ConcurrencyLimit {
@@ -31,8 +31,8 @@ class ConcurrencyLimit {
 /** Limits of one combined read: number of workers, and total bytes of their states. */
 const BATCH_MAX = 100
 const BATCH_BYTES_MAX = 4 * 1024 * 1024
-/** Large reads at a time. One connection less than are opened ahead, so that commits can continue. */
-const LARGE_MAX = CONNECTIONS_AHEAD - 1
+/** Large reads at a time. Half of the open connections, so that commits can continue. */
+const LARGE_MAX = CONNECTIONS_KEPT / 2
 
 /**
  * Reads the smallest states first, up to the byte limit. For the others it only returns that they

@@ -55,7 +55,7 @@ import { type Row, Session, type Statement, UNREACHABLE_MS_MAX } from './session
 import { BEGIN } from './settings.ts'
 import { SnapshotWatch } from './snapshot-watch.ts'
 import { StandbyWatch } from './standby-watch.ts'
-import { CONNECTIONS_AHEAD } from './url.ts'
+import { CONNECTIONS_KEPT } from './url.ts'
 
 /** Channel for evictions. The payload is the id of the node. */
 const CHANNEL = 'aries_nodes'
@@ -305,7 +305,7 @@ export class PostgresStore implements Store {
   async connect(): Promise<void> {
     // A single connection first, which shows whether the server can be used at all.
     await this.#session.use(prepare)
-    const count = Math.min(CONNECTIONS_AHEAD, this.#session.connections)
+    const count = Math.min(CONNECTIONS_KEPT, this.#session.connections)
     await Promise.all(Array.from({ length: count }, () => this.#session.use(prepare)))
     this.#log.debug({ store: this.description }, 'store open')
   }

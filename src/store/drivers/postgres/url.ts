@@ -7,11 +7,9 @@ import { ownEnvironment } from '../../../base/project-variables.ts'
 import { suggest } from '../../../base/suggest.ts'
 import { decodeText } from '../../../base/text.ts'
 
-/** Connections that every process opens at its start, so that a failover finds them ready. */
-export const CONNECTIONS_AHEAD = 3
 /**
- * Connections that stay open while idle: all that a process has by default. A call waits for the connection that is opened
- * for that call, even if another becomes free, and an opening takes seconds on a busy machine.
+ * Connections that a process opens at its start, and keeps while idle: all that it has by default. A call waits for the connection
+ * that is opened for that call, even if another becomes free, and an opening takes seconds on a busy machine.
  */
 export const CONNECTIONS_KEPT = 4
 
