@@ -100,8 +100,8 @@ t.test('no process has a low priority while workers wait for it', { skip }, asyn
 const source = (path: string): string => new URL(`../../src/${path}`, import.meta.url).href
 const nodeWith = (code: string): string[] => [process.execPath, '--input-type=module', '-e', code]
 
-/** A node whose host starts low, starts a program, and is then blocked or ends. */
-async function nodeWithHost(t: Test, then: 'is blocked' | 'ends') {
+/** A node whose host starts a program, and is then blocked or ends. */
+async function nodeWithHost(t: Test, then: 'is blocked' | 'ends', startsLowMs: number) {
   const host = `import { spawn } from 'node:child_process'
 const { pid } = spawn('sleep', ['60'], { stdio: 'ignore' })
 process.send({ pids: [process.pid, pid] }, () =>
@@ -116,7 +116,7 @@ child.ipc.receive = async ({ pids }) => {
   ${then === 'ends' ? 'await child.ended' : ''}
   process.send(pids)
 }
-child.start(60_000).catch(() => {})
+child.start(${startsLowMs}).catch(() => {})
 process.on('SIGINT', () => process.exit()).on('disconnect', () => process.exit())`)
   const node = spawn(file!, args, { detached: true, stdio: ['ignore', 'ignore', 'inherit', 'ipc'] })
   const [pids] = (await once(node, 'message')) as [[host: number, program: number]]
@@ -127,15 +127,15 @@ process.on('SIGINT', () => process.exit()).on('disconnect', () => process.exit()
   return { group: -node.pid!, pids }
 }
 
-t.test('a low host has its own session, and is killed with its node', { skip }, async (t) => {
-  const { group, pids } = await nodeWithHost(t, 'is blocked')
+t.test('the first host has its own session, and is killed with its node', { skip }, async (t) => {
+  const { group, pids } = await nodeWithHost(t, 'is blocked', 0)
   t.equal(processEntry(pids[0])?.session, pids[0])
   process.kill(group, 'SIGKILL')
   await until('the host and its program end', () => !pids.some(isAlive), 20_000)
 })
 
 t.test('the program of a low host outlives that host, but not Ctrl-C', { skip }, async (t) => {
-  const { group, pids } = await nodeWithHost(t, 'ends')
+  const { group, pids } = await nodeWithHost(t, 'ends', 60_000)
   t.ok(isAlive(pids[1]))
   process.kill(group, 'SIGINT')
   await until('the program ends', () => !isAlive(pids[1]), 20_000)

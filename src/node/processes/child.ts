@@ -9,6 +9,7 @@ import type { Logger } from '../../base/log.ts'
 import { ownFilesForChild } from '../../base/own-files.ts'
 import { type Arguments, type MethodName, Port, type Result } from '../../base/port.ts'
 import { type Values, valuesForModules } from '../../base/project-variables.ts'
+import { warmsUp } from '../../base/warm-up.ts'
 import { sleep, type World } from '../../base/world.ts'
 import { environmentForCode } from '../../config/environment.ts'
 import { DEV } from '../../config/running.ts'
@@ -221,10 +222,12 @@ export class Child<Methods> {
     }
     // Node throws some reasons and emits others, without an `exit`: no memory, too many processes, no program.
     const refused = (error: Error): void => end(`could not be started: ${error.message}`, null)
+    // In the session of the node, its threads would share the node's part of full cores, and the lease could expire.
+    // A low priority would also leave no room to other programs.
+    const isApart = lowMs > 0 || (warmsUp() && process.env[DEV] !== '1')
     let child: ChildProcess
     try {
-      // Within the session of the node, a low priority would leave no room to the front or the store.
-      child = this.#fork(this.#init.detached === true || lowMs > 0)
+      child = this.#fork(this.#init.detached === true || isApart)
     } catch (error) {
       process.nextTick(refused, error)
       return
@@ -235,7 +238,7 @@ export class Child<Methods> {
     }
     this.#process = child
     if (lowMs > 0) this.lowStart = new LowStart(child.pid, lowMs)
-    if (lowMs > 0 && !this.#init.detached) {
+    if (isApart && !this.#init.detached) {
       // A signal to the node's process group has to end it, even if it is blocked.
       guardSessions(this, [child.pid])
       child.once('exit', () => guardSessions(this))
