@@ -2,10 +2,10 @@
 import type { PlannedRow } from '../../../loadtest/bench-handover.ts'
 import type { BesideRow } from '../../../loadtest/overload/beside-haproxy.ts'
 import type { SiteRow } from '../../../loadtest/site/rows.ts'
-import { type ProgramName, yearSecondsOf } from '../../../loadtest/year/year.ts'
+import { PROGRAM_NAMES, type ProgramName, yearSecondsOf } from '../../../loadtest/year/year.ts'
 import { markdownTable } from '../../reference/pages/markdown.ts'
 import { Results, rangeOf, whole } from './published.ts'
-import { programsOf, wholeYear } from './year.ts'
+import { wholeYear } from './year.ts'
 
 type Cells = [ours: string, theirs: string]
 
@@ -16,7 +16,7 @@ export function promisesTable(folder: string): string {
     new Results<Row>(folder, name).newest(what, isIt)
 
   const report = wholeYear(folder)
-  const kinds = programsOf(report).filter((name) => name !== 'streams')
+  const kinds = PROGRAM_NAMES.filter((name) => name !== 'streams')
   const year = (programs: ProgramName[]): string => {
     const seconds = programs.map((program) => yearSecondsOf(report.rows, program))
     return `${rangeOf(seconds, 0)} s`
@@ -51,7 +51,7 @@ export function promisesTable(folder: string): string {
     ['', 'Aries', 'best rival'],
     [
       [
-        `${link('A year of trouble', 'availability.md#a-year')}, as a model: outage of each of ten kinds of programs`,
+        `${link('A year of trouble', 'availability.md#a-year')}, as a model: outage of each of ${kinds.length} kinds of programs`,
         year(kinds),
         '–',
       ],

@@ -8,7 +8,6 @@ import {
   meanOf,
   type Play,
   PROGRAM_NAMES,
-  type ProgramName,
   plannedFailuresOf,
   playsTableOf,
   tableOf,
@@ -23,9 +22,7 @@ import { originsOf, type Published, Results, rangeOf } from './published.ts'
 /** `year.json`, which needs all columns, and a play of each row that counts. */
 export function wholeYear(folder: string): Published<Play> {
   const report = new Results<Play>(folder, 'year').reports.find(({ file }) => file === 'year.json')
-  const { programs, cases, busy, rate, trial } = report?.setup ?? {}
-  // The figures of 0.9.0 have the rows and columns of its model.
-  if (report && (busy ?? rate) === undefined) return report
+  const { programs, cases, rate, trial } = report?.setup ?? {}
   const hasAll = programs === PROGRAM_NAMES.join() && (cases ?? rate ?? trial) === undefined
   if (report && hasAll && unplayedOf(report.rows).length === 0) return report
   throw new Error(
@@ -33,8 +30,14 @@ export function wholeYear(folder: string): Published<Play> {
   )
 }
 
-export const programsOf = ({ setup }: Published<Play>): ProgramName[] =>
-  setup!['programs']!.split(',') as ProgramName[]
+function loadOf(plays: readonly Play[]): string {
+  const range = (key: 'perSecond' | 'calmBusyPercent'): string =>
+    rangeOf(
+      plays.map((play) => play[key] ?? 0),
+      0,
+    )
+  return `The clients ask for ${range('perSecond')} pieces of work a second, and the cores are ${range('calmBusyPercent')} % busy between the events.`
+}
 
 /** Several runs may have filled the file, so its last command says too little. */
 export function originOfYear(report: Published<Play>): string {
@@ -42,42 +45,31 @@ export function originOfYear(report: Published<Play>): string {
   const { seed, busy, missing, earlierFaults } = setup
   const origins = Map.groupBy(rows, ({ commit, cpu }) => `at commit \`${commit}\` on ${cpu}`)
   const unaudited = rows.filter(({ isAudited }) => !isAudited).length
-  const range = (key: 'perSecond' | 'calmBusyPercent'): string =>
-    rangeOf(
-      rows.map((play) => play[key] ?? 0),
-      0,
-    )
   const sentences = [
     `Plays: ${Array.from(origins, ([origin, { length }]) => `${length} ${origin}`).join('; ')}.`,
-    busy &&
-      `The clients ask for ${range('perSecond')} pieces of work a second, and the cores are ${range('calmBusyPercent')} % busy between the events.`,
+    loadOf(rows),
     missing && `**These plays are missing: ${missing}.**`,
     unaudited > 0 && `No search for lost writes has followed ${unaudited} of the plays.`,
     earlierFaults && `**Earlier runs had faults:** ${earlierFaults.replaceAll('\n', '; ')}.`,
     report.note,
   ]
-  const command = `npm run bench -- year --seed ${seed} --rounds ${rounds}${busy ? ` --busy ${busy}` : ''}`
+  const command = `npm run bench -- year --seed ${seed} --rounds ${rounds} --busy ${busy}`
   return originsOf([{ ...report, command, note: sentences.filter(Boolean).join(' ') }])
 }
 
 /** Who misses five nines, and the row that costs each program most. */
-export function verdictOf(
-  plays: readonly Play[],
-  programs: readonly ProgramName[] = PROGRAM_NAMES,
-): string[] {
-  const misses = programs.filter((name) => yearSecondsOf(plays, name) > FIVE_NINES_SECONDS)
+export function verdictOf(plays: readonly Play[]): string[] {
+  const misses = PROGRAM_NAMES.filter((name) => yearSecondsOf(plays, name) > FIVE_NINES_SECONDS)
   const verdict =
     misses.length === 0
       ? `Each program has less than ${FIVE_NINES_SECONDS} s.`
       : `These programs have more than ${FIVE_NINES_SECONDS} s: \`${misses.join('`, `')}\`.`
-  const worst = programs
-    .map((name) => {
-      const rows = EVENT_NAMES.map((event) => {
-        return { name, event, seconds: WEIGHTS[event] * meanOf(plays, event, name).outageSeconds }
-      })
-      return rows.reduce((a, b) => (b.seconds > a.seconds ? b : a))
+  const worst = PROGRAM_NAMES.map((name) => {
+    const rows = EVENT_NAMES.map((event) => {
+      return { name, event, seconds: WEIGHTS[event] * meanOf(plays, event, name).outageSeconds }
     })
-    .filter(({ seconds }) => seconds > 0)
+    return rows.reduce((a, b) => (b.seconds > a.seconds ? b : a))
+  }).filter(({ seconds }) => seconds > 0)
   const lines = Array.from(
     Map.groupBy(worst, ({ event }) => event),
     ([event, own]) =>
@@ -121,10 +113,10 @@ export function yearParts(folder: string): Record<string, string[]> {
   const failures = report.rows.flatMap(plannedFailuresOf).map((failure) => `- ${failure}`)
   return {
     planned: [failures.join('\n') || 'None.'],
-    year: [figuresTable(tableOf(report.rows, programsOf(report))), originOfYear(report)],
-    verdict: verdictOf(report.rows, programsOf(report)),
+    year: [figuresTable(tableOf(report.rows)), originOfYear(report)],
+    verdict: verdictOf(report.rows),
     config: configParts(),
     store: storePart(folder),
-    drawn: [figuresTable(playsTableOf(drawn, programsOf(report)))],
+    drawn: [figuresTable(playsTableOf(drawn))],
   }
 }
