@@ -1,4 +1,4 @@
-/** Runs a program as systemd runs the shipped units: `Restart=on-failure`, `RestartSec=1`, `KillMode=mixed` and `Nice`. */
+/** Runs a program as systemd runs the shipped units: `Restart=on-failure`, `RestartSec=1`, `KillMode=mixed` and the priority. */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { closeSync, openSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -8,6 +8,7 @@ import { leash } from '../../test/helpers/leash.ts'
 const RESTART_MS = 1_000
 /** The default of systemd. */
 const STOP_TIMEOUT_SECONDS = 90
+const RESET_ON_FORK = ['chrt', '--reset-on-fork', '--other', '0']
 
 /** The `TimeoutStopSec` of a unit file in `config/deploy/`. */
 export function stopTimeoutMsOf(file: string): number {
@@ -47,7 +48,9 @@ export class Unit {
     const log = openSync(logFile, 'a')
     const stdio = ['ignore' as const, log, log]
     const nice = settingOf(file, 'Nice') ?? '0'
-    const child = spawn('nice', ['-n', nice, ...command], { cwd, env, stdio, detached: true })
+    const resets = settingOf(file, 'CPUSchedulingResetOnFork') === 'yes'
+    const args = ['-n', nice, ...(resets ? RESET_ON_FORK : []), ...command]
+    const child = spawn('nice', args, { cwd, env, stdio, detached: true })
     closeSync(log)
     leash(child)
     this.#child = child

@@ -13,6 +13,7 @@ import {
   type ProcessMember,
   passOnMoving,
 } from '../member/process-parts.ts'
+import { raiseOwnSession } from '../programs/session-priority.ts'
 import { openStore } from '../store/drivers/open.ts'
 import type { Store } from '../store/store.ts'
 import { NODE_METRICS } from './metrics.ts'
@@ -34,6 +35,7 @@ const STORE_AWAY_MS = 1_000
 /** Builds and starts a node that the map declares or that joins. */
 export async function runNode(given: RunOptions): Promise<Running> {
   const own = ownEntry('node', given)
+  raiseOwnSession(process.pid)
   await finishMove(given.config, given.log).catch((error: unknown) => {
     given.log.error(
       { err: error },

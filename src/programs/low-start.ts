@@ -25,13 +25,15 @@ export class LowStart {
   readonly #pid: number
   readonly #first: ProcessEntry | undefined
   readonly #others: () => readonly ProcessEntry[]
-  readonly #lowNice = getPriority() + NICE_STEP
+  readonly #lowNice: number
   #timer: NodeJS.Timeout | undefined
 
   /** `forMs`: at most `lowStartMs`. `others` finds the processes that have left the family of `pid`. */
   constructor(pid: number, forMs: number, others: () => readonly ProcessEntry[] = () => []) {
     this.#pid = pid
     this.#others = others
+    // A child does not inherit the raised priority of a node.
+    this.#lowNice = (unlessEnded(() => getPriority(pid)) ?? 0) + NICE_STEP
     this.#first = forMs > 0 ? processEntry(pid) : undefined
     if (!this.#first) return
     this.#timer = setTimeout(() => this.end(), forMs).unref()

@@ -197,6 +197,16 @@ await step('the first push starts three machines', async (t) => {
     method: 'POST',
   })
   t.equal(plain.status, 401)
+  const niceOf = (pids: string): Promise<string> =>
+    debians[2]!.run(`for pid in ${pids}; do cut -d' ' -f19 /proc/$pid/stat; done | sort -u`)
+  const node = '$(systemctl show --property MainPID --value aries-node@n3)'
+  t.match(await niceOf(node), /^-5\s*$/, 'the node goes first')
+  const children = `$(cat /proc/${node}/task/*/children)`
+  await until(
+    'what it starts has the usual priority',
+    async () => /^0\s*$/.test(await niceOf(children)),
+    PATIENCE_MS,
+  )
   await startClients()
 })
 

@@ -160,13 +160,28 @@ const leads = {
   skip: !(mayLead && hasAutogroups) && 'this needs autogroups, and the right to a raised priority',
 }
 
-t.test('a front passes a raised priority on only to a session of its own', leads, (t) => {
-  const front = nodeWith(`import { readFileSync } from 'node:fs'
+t.test('the child of a raised node starts low, and serves at the usual priority', leads, (t) => {
+  const node = nodeWith(`import { spawn } from 'node:child_process'
+import { getPriority } from 'node:os'
+import { LowStart, lowStartMs } from '${source('programs/low-start.ts')}'
+const { pid } = spawn('cat')
+const start = new LowStart(pid, lowStartMs())
+const low = getPriority(pid)
+start.end()
+console.log(getPriority(), low, getPriority(pid))
+process.exit()`)
+  const unit = ['-n', '-5', 'chrt', '--reset-on-fork', '--other', '0', ...node]
+  t.equal(spawnSync('nice', unit, { encoding: 'utf8' }).stdout, '-5 10 0\n')
+  t.end()
+})
+
+t.test('a member passes a raised priority on only to a session of its own', leads, (t) => {
+  const member = nodeWith(`import { readFileSync } from 'node:fs'
 import { raiseOwnSession } from '${source('programs/session-priority.ts')}'
 raiseOwnSession(process.pid)
 process.on('exit', () => console.log(readFileSync('/proc/self/autogroup', 'utf8')))`)
   const sessionOf = (...command: string[]): string =>
-    spawnSync('setsid', ['--wait', ...command, ...front], { encoding: 'utf8' }).stdout
+    spawnSync('setsid', ['--wait', ...command, ...member], { encoding: 'utf8' }).stdout
   t.match(sessionOf('nice', '-n', '-5'), /nice -5$/m)
   t.match(sessionOf('nice', '-n', '5'), /nice 0$/m)
   t.match(sessionOf('sh', '-c', 'nice -n -5 "$@"; true', 'sh'), /nice 0$/m, 'that of a shell')
