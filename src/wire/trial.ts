@@ -324,6 +324,8 @@ export interface NodeReport {
   /** See `Migrations.isHeld`. */
   readonly isHeld?: boolean
   readonly hasStoreTrouble: boolean
+  /** Its cores have little room. */
+  readonly isBusy?: boolean
   /** Its other moves are done, and the remaining moves wait for running responses. */
   readonly isWaiting?: boolean
   /** See `delayOf`. */

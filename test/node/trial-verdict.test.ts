@@ -1,7 +1,13 @@
 /** The rules of the verdict that the simulated trials do not reach. */
 import t from 'tap'
 import { Verdict } from '../../src/node/trial/verdict.ts'
-import { EMPTY_REPORT, type NodeReport, noTurns, type Tally } from '../../src/wire/trial.ts'
+import {
+  bucketOf,
+  EMPTY_REPORT,
+  type NodeReport,
+  noTurns,
+  type Tally,
+} from '../../src/wire/trial.ts'
 
 const CIRCUMSTANCES = { isFirstShare: true, isChanging: false, mayProbe: true, oneWay: [] }
 const FOLLOWS = { leader: 'n1', term: 1, stage: 'share' } as const
@@ -103,4 +109,49 @@ t.test('errors by design convict only if too few of their callers handle them', 
   t.same(judge(withHandled(5)), { reason: 'accepted', moved: false })
   t.match(judge(withHandled(2)).reason, 'calls of room have failed')
   t.match(judge(withHandled(0)).reason, 'calls of room have failed')
+})
+
+/** When the verdict undoes a task that gets so many requests in each half second. `newAt` makes them slow. */
+function undoneMs(
+  isBusy: boolean,
+  count: number,
+  newAt: (nowMs: number) => 'quick' | 'slow' | 'hangs',
+) {
+  const verdict = new Verdict()
+  const tallyOf = (how: string): Tally => ({
+    ...noTurns(),
+    name: 'api',
+    kind: 'task',
+    turns: count,
+    durations: how === 'quick' ? [count] : [...Array(bucketOf(2_000)).fill(0), count],
+    ...(how === 'hangs' && { overdue: count }),
+  })
+  for (let nowMs = 0; nowMs < 90_000; nowMs += 500) {
+    const tallies = { old: [tallyOf('quick')], new: nowMs < 5_000 ? [] : [tallyOf(newAt(nowMs))] }
+    const report = { ...EMPTY_REPORT, node: 'n1', follows: FOLLOWS, tallies, isBusy }
+    if (verdict.round([report], CIRCUMSTANCES, nowMs)) return nowMs
+    if (nowMs > 10_000 && newAt(nowMs) !== 'quick' && !verdict.doubt) return 'the trial may end'
+  }
+  return 'never'
+}
+
+t.test('cold code may be slow for a while on busy cores', async (t) => {
+  const warming = (nowMs: number) => (nowMs < 25_000 ? 'slow' : 'quick')
+  const usualMs = undoneMs(false, 2, warming) as number
+  t.ok(usualMs < 15_000, 'with room, it is undone')
+  t.equal(undoneMs(true, 2, warming), 'never')
+  const lastingMs = undoneMs(true, 2, () => 'slow') as number
+  t.ok(lastingMs > 35_000 && lastingMs < 45_000, 'code that stays slow is undone later', {
+    lastingMs,
+  })
+  t.equal(
+    undoneMs(true, 2, () => 'hangs'),
+    usualMs,
+    'code that hangs gets no more time',
+  )
+  t.equal(
+    undoneMs(true, 50, warming),
+    undoneMs(false, 50, warming),
+    'nor does code that has run often',
+  )
 })

@@ -149,6 +149,7 @@ export class Participant {
     this.#isWaiting = this.#init.isWaiting() && (this.#isWaiting || done === this.#moves)
     this.#moves = done
     const copyDelay = this.#init.copyDelay?.()
+    const { pacing } = this.#deps
     return {
       ...EMPTY_REPORT,
       node: this.#init.node,
@@ -158,6 +159,7 @@ export class Participant {
       ...(isOfStates(this.#failure?.code) && { isOfStates: true }),
       ...(this.#result && { result: this.#result }),
       ...(copyDelay !== undefined && { copyDelay }),
+      ...(pacing?.isOn() && pacing.isBusy() && { isBusy: true }),
       ...(this.#isWaiting && { isWaiting: true }),
       ...(rollout?.isFinal && { isFinal: true }),
       ...(rollout?.awaitsFronts && { awaitsFronts: true }),

@@ -14,6 +14,9 @@ import { Outage } from './outage.ts'
 import { WORKERS_MAX } from './probe.ts'
 import { Suspicion } from './suspicion.ts'
 
+/** Code that has had so many turns is compiled, and has opened its connections. */
+const WARM_TURNS = 300
+
 /** The turns of one kind of a class or task. */
 export class Group implements Comparison {
   readonly name: string
@@ -34,6 +37,12 @@ export class Group implements Comparison {
     this.kind = kind
     const yardstick = { totals: this.old, byWorker: this.oldByWorker }
     this.suspicions = [new Suspicion('failures', yardstick), new Suspicion('latency', yardstick)]
+  }
+
+  /** Whether the new code may be slow only because it has hardly run. Such turns end, unlike those of code that hangs. */
+  get mayBeCold(): boolean {
+    const { turns, overdue = 0, overdueEnded = 0 } = this.new
+    return turns < WARM_TURNS && overdue <= 2 * overdueEnded
   }
 
   /** How often the old code leaves turns unserved, without trouble that came or went during the trial. */

@@ -151,6 +151,11 @@ export class Probe {
     return this.#init.isOfNewWork
   }
 
+  /** The same experiment, without the turns so far. */
+  repeated(nowMs: number): Probe {
+    return new Probe(this.#init, nowMs)
+  }
+
   suspect(worker: string, turns: Share, nowMs: number): void {
     this.crossover ??= new Crossover(this.#init.isOneWay, nowMs)
     this.crossover.join(worker, turns)

@@ -26,6 +26,8 @@ const SLOW_BUCKET_MIN = 3
 const OLD_TURNS_MIN = 10
 /** Code that runs alone is bad from its start if it is suspected so soon, or if this part of its turns is bad. */
 const AT_START = { ms: 10_000, rate: 1 / 2 }
+/** On busy cores, cold code is many times slower than the old code. It gets this long to warm up. */
+const COLD_MS_MAX = 30_000
 
 export type Measure = 'failures' | 'latency'
 
@@ -71,6 +73,8 @@ export class Suspicion {
   #slowBucket: number | undefined
   #newTurns = 0
   #firstNewMs: number | undefined
+  /** When the first probe began that has found cold code slow. */
+  #coldSinceMs: number | undefined
 
   constructor(measure: Measure, old: Yardstick) {
     this.measure = measure
@@ -120,6 +124,8 @@ export class Suspicion {
       /** Without turns of the old code, the new code is judged by itself. */
       mayBeNew: boolean
       mayProbe: boolean
+      /** Slowness has to last, because the cores are busy and the code has hardly run. */
+      mayBeCold?: boolean
       taken: (worker: string) => boolean
     },
   ): boolean {
@@ -128,6 +134,12 @@ export class Suspicion {
     if (this.probe?.isOfNewWork && history.all > 0) this.probe = undefined
     const outcome = this.probe?.round(nowMs)
     if (outcome === 'acquitted') this.forget()
+    if (outcome === 'worse' && this.measure === 'latency' && how.mayBeCold) {
+      this.#coldSinceMs ??= this.probe!.beganMs
+      if (nowMs - this.#coldSinceMs >= COLD_MS_MAX) return true
+      this.probe = this.probe!.repeated(nowMs)
+      return false
+    }
     if (outcome !== undefined) return outcome === 'worse'
     if (!this.probe && this.measure === 'latency') this.#slowBucket = slowBucketOf(this.#old.totals)
     const known = this.probe?.crossover?.suspects.length ?? 0

@@ -150,6 +150,7 @@ export class Verdict {
       if (nowMs - (this.#silentSinceMs.get(group) ?? nowMs) >= SILENT_MS) return silenceOf(group)
     }
     this.#outages.clear()
+    const isBusy = reports.some((report) => report.isBusy)
     for (const group of groups) {
       const isStateless = group.kind === 'task' || group.kind === 'command'
       const isOneWay = !isStateless && oneWay.includes(group.name)
@@ -165,7 +166,8 @@ export class Verdict {
       const mayBeNew = isAdded(group) || isAlone || (!isStateless && group.kind !== 'request')
       const isApplication = !isStateless && applications.includes(group.name)
       const how = { isStateless, isOneWay, isApplication, isAlone, mayBeNew, mayProbe, taken }
-      const convicting = group.suspicions.find((suspicion) => suspicion.round(nowMs, how))
+      const mayBeCold = isBusy && group.mayBeCold
+      const convicting = group.suspicions.find((each) => each.round(nowMs, { ...how, mayBeCold }))
       if (convicting) return findingOf(group, convicting)
       if (isOneWay || !REQUEST_KINDS.includes(group.kind)) continue
       const hasNoRival = isAlone || isApplication || isAdded(group)
