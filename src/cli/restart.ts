@@ -27,8 +27,8 @@ const FRONT_POLL_MS = 50
 /** From the start of the new process until it has the admin port and is ready. */
 const FRONT_TIMEOUT_MS = 30_000
 const NODE_POLL_MS = 100
-/** From the restart request until the node is ready again. */
-const NODE_TIMEOUT_MS = 60_000
+/** From the restart request until the node is ready again. It may load its modules for half of this time. */
+const NODE_TIMEOUT_MS = 120_000
 const COPIES_ARE_STARTING = 'the copies of its commands are starting'
 
 /** Resolves with the pid of the new process when it is ready. Throws `ARIES_E_NOT_REPLACED`. */

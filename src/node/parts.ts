@@ -33,6 +33,7 @@ import { Drain } from './drain.ts'
 import type { NodeDeps, NodeInit } from './init.ts'
 import { CommandRuns } from './jobs/command-runs.ts'
 import { Jobs } from './jobs/jobs.ts'
+import { CpuWait } from './load/cpu-wait.ts'
 import { LoadReporter } from './load/load-reporter.ts'
 import { MemoryGuard } from './load/memory-guard.ts'
 import { AlarmScan, RELEASED } from './ownership/alarm-scan.ts'
@@ -60,6 +61,7 @@ import { Children } from './processes/children.ts'
 import { storeConnectionsOf } from './processes/host-room.ts'
 import { HostWatch } from './processes/host-watch.ts'
 import { OpenWorkers } from './processes/open-workers.ts'
+import { SharedTasks } from './processes/shared-tasks.ts'
 import { MoveWaits } from './running-work/move-waits.ts'
 import { OldProcesses } from './running-work/old-processes.ts'
 import { RunningWork } from './running-work/running-work.ts'
@@ -68,9 +70,9 @@ import { WorkerTracker } from './worker-tracker.ts'
 
 /**
  * How long a node loads its modules while no work needs it. An empty node is the cheapest, so with too little time most new
- * work would wait for its modules. A module that hangs delays the start by this time.
+ * work would wait for its modules, which take half a minute on full cores. A module that hangs delays the start by this time.
  */
-const UNHURRIED_WARM_UP_MS = 10_000
+const UNHURRIED_WARM_UP_MS = 60_000
 
 /** The moves of a sick node mostly wait, so more of them at a time end sooner. */
 const SICK_CONCURRENCY_FACTOR = 4
@@ -131,10 +133,11 @@ export function nodeParts(
   }
   store.onTrouble?.(onStoreTrouble)
   const printed = new PrintedLines(world.clock.wallMs())
-  const othersRunTasks = (): boolean =>
+  const otherWithPool = (): string | undefined =>
     gossip
       .members()
-      .some(({ id, state, meta }) => id !== node && state === 'alive' && meta.poolPort > 0)
+      .find(({ id, state, meta }) => id !== node && state === 'alive' && meta.poolPort > 0)?.id
+  const sharedTasks = new SharedTasks({ images, peers, config })
   // A node that is still warming up has a port, but reports no load.
   const othersTakeWorkers = (): boolean =>
     placer.standbyHosts().some((other) => gossip.member(other.node)?.load) &&
@@ -167,9 +170,10 @@ export function nodeParts(
       incarnation: () => lease.keptIncarnation,
       tokens,
       poolWarmUpMs: () => {
-        if (!mayWarmUp || config().tasks.size === 0 || !othersRunTasks()) return 0
+        if (!mayWarmUp || config().tasks.size === 0 || otherWithPool() === undefined) return 0
         return othersTakeWorkers() ? UNHURRIED_WARM_UP_MS : WARM_UP_MS_MAX
       },
+      learnSharing: (pool) => sharedTasks.learn(pool, otherWithPool()),
       hostWarmUpMs: () => (mayWarmUp && othersTakeWorkers() ? UNHURRIED_WARM_UP_MS : 0),
       mayClaim: () => admission.acceptsAll && gate.standingOf(node).grade === 'good',
       drawingTrial: () => runs.drawingTrial,
@@ -549,7 +553,7 @@ export function nodeParts(
     { ...moving, hysteresis: () => config().placement.hysteresis },
   )
   const scaler: HostScaler = new HostScaler(
-    { hosts, open, mover, releases, log, world },
+    { hosts, open, mover, releases, cpuWait: new CpuWait(world), log, world },
     {
       ...moving,
       isAuto: started.host.processes === 'auto',
@@ -675,6 +679,7 @@ export function nodeParts(
     placer,
     open,
     children,
+    sharedTasks,
     copies,
     copyLoads,
     claimant,

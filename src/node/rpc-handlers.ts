@@ -52,6 +52,7 @@ export function rpcHandlers(deps: CallDeps, copyRequests: CopyRequests): RpcHand
       return deps.copies.answer(question)
     },
     hanging: async () => deps.deploy.evidence,
+    sharedtasks: ({ fingerprint }) => deps.sharedTasks.of(deps.children.pools.current, fingerprint),
     printed: async (params) => deps.printed.find(params),
     frontnotes: async ({ known }) => {
       const { changedNotes } = await import('../wire/front-notes.ts')

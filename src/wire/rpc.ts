@@ -353,6 +353,8 @@ export interface Rpc {
   copies: { params: CopiesQuestion; result: CopyList }
   /** Any node: what its rollback or undo has found. */
   hanging: { params: Record<string, never>; result: readonly ClassEvidence[] }
+  /** Any node: the tasks that share a thread there, if their code has this fingerprint. */
+  sharedtasks: { params: { readonly fingerprint: number }; result: readonly string[] }
   /** The node's own view, for `aries status`. */
   status: { params: Record<string, never>; result: NodeStatusInfo }
 }

@@ -29,6 +29,7 @@ function poolsOf(
     {
       mayRest,
       warmUpMs: () => 0,
+      learnSharing: async () => {},
       classes: () => [],
       setup: () => ({
         node: 'n1',

@@ -2,11 +2,13 @@
  * The modules that some entry files need in order to load, read from a code image. Modules that are imported later do not
  * count: which of them a node has loaded depends on the requests that it got.
  */
+
 import { hash } from 'node:crypto'
 import { basename } from 'node:path'
 import { setImmediate } from 'node:timers/promises'
 import { fileURLToPath, pathToFileURL } from 'node:url'
 import { isOwnModule } from '../../base/child-process.ts'
+import { fingerprintOf } from '../../base/fingerprint.ts'
 import type { CodeImage, Source } from './code-image.ts'
 
 /** The control loop handles other events after reading this many modules. */
@@ -113,4 +115,10 @@ function resolutionsIn(image: CodeImage) {
     }
   }
   return { entryUrls, required }
+}
+
+/** The same on all machines that have the same code. Undefined: not all modules are loaded. */
+export function fingerprintOfModules(modules: Modules | undefined): number | undefined {
+  if (!modules?.isComplete) return undefined
+  return fingerprintOf(Array.from(modules.byUrl.values(), ({ hash }) => hash).sort())
 }

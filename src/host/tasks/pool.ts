@@ -150,6 +150,13 @@ export class Pool {
     load: (order: LoadOrder) => this.#load(order),
     /** After `load`, and before the first request of a front. */
     'warm-up': () => this.#warmUp(),
+    sharing: () => this.#sharing(),
+    /** These tasks share a thread on another node, which has the same code. */
+    share: ({ tasks }: { readonly tasks: readonly string[] }) => {
+      for (const task of this.#tasks)
+        if (tasks.includes(task.name) && this.#profiles.sharesElsewhere(task.name))
+          this.#startSharing(task)
+    },
     /** New code is on trial, so all runs are counted for a while. */
     observe: () => {
       this.#observedUntilMs = performance.now() + OBSERVED_MS

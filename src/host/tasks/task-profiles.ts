@@ -88,6 +88,13 @@ export class TaskProfiles {
     return !before && this.mayShare(task)
   }
 
+  /** Another pool has found the same code light. Returns whether the task may share a thread from now on. */
+  sharesElsewhere(task: string): boolean {
+    if (!this.isNew(task)) return false
+    this.#of(task).lightRuns = LIGHT_RUNS
+    return true
+  }
+
   /** The task has blocked a shared thread, or may have. */
   blocked(task: string): void {
     const profile = this.#of(task)

@@ -1,8 +1,7 @@
 /** What a node knows of its code: the fingerprint of each generation, and whether its disk has code that was refused. */
 import { fileFingerprint } from '../../base/files.ts'
-import { fingerprintOf } from '../../base/fingerprint.ts'
 import type { Config } from '../../config/schema.ts'
-import { type Modules, modulesOf } from '../../host/authors/module-graph.ts'
+import { fingerprintOfModules, type Modules, modulesOf } from '../../host/authors/module-graph.ts'
 import type { CodeImages } from '../processes/code-images.ts'
 
 /** Code that imports new modules all the time is read again only so often, in rounds. */
@@ -37,9 +36,7 @@ export class RunningCode {
   }
 
   async fingerprintOf(generation: number): Promise<number | undefined> {
-    const modules = await this.#modulesOf(generation)
-    if (!modules?.isComplete) return undefined
-    return fingerprintOf(Array.from(modules.byUrl.values(), ({ hash }) => hash).sort())
+    return fingerprintOfModules(await this.#modulesOf(generation))
   }
 
   /** Follows the modules that the accepted generation loads, and the files of refused code. Cheap to call often. */

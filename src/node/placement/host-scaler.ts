@@ -4,8 +4,9 @@ import type { Logger } from '../../base/log.ts'
 import type { World } from '../../base/world.ts'
 import type { LoadVector } from '../../gossip/types.ts'
 import { speedOf } from '../../placement/cost.ts'
-import { neededHosts } from '../../placement/host-balance.ts'
+import { type HostLoad, neededHosts } from '../../placement/host-balance.ts'
 import { LOOP_FULL } from '../../placement/limits.ts'
+import type { CpuWait } from '../load/cpu-wait.ts'
 import type { HostProcess } from '../processes/host-process.ts'
 import { type Resources, type Room, roomForHosts } from '../processes/host-room.ts'
 import type { Hosts } from '../processes/hosts.ts'
@@ -27,6 +28,7 @@ interface HostScalerDeps {
   readonly open: OpenWorkers
   readonly mover: Mover
   readonly releases: { finish(): Promise<void> }
+  readonly cpuWait: Pick<CpuWait, 'waitShareOf'>
   readonly log: Logger
   readonly world: World
 }
@@ -107,12 +109,23 @@ export class HostScaler {
     if (siblings.length === 0) return
     const loads = siblings.map((host) => (host.loop > LOOP_FULL ? demandOfHost(host) : host))
     const needed = Math.min(hosts.max, neededHosts(loads))
-    if (lasts('more', needed > this.#wanted)) this.#wanted = needed
+    const useful = needed > this.#wanted ? Math.min(needed, this.#usefulHosts(siblings, loads)) : 0
+    if (lasts('more', useful > this.#wanted)) this.#wanted = useful
     if (!lasts('fewer', needed < Math.max(this.#wanted, siblings.length))) return
     this.#wanted = needed
     // An endless download keeps a retired host alive, so without this limit each burst could leave one more behind.
     const mayRetire = !this.#isRetiring && hosts.finishing < hosts.max
     if (needed < siblings.length && mayRetire) void this.#retireOne(siblings)
+  }
+
+  /** An event loop that waits for a core looks busy, too. Another host would only take more of the cores. */
+  #usefulHosts(siblings: readonly HostProcess[], loads: readonly HostLoad[]): number {
+    const withoutWaits = siblings.map((host, i) => {
+      const { id, loop, heap, awake } = loads[i]!
+      const waitShare = this.#deps.cpuWait.waitShareOf(host)
+      return { id, heap, awake, loop: loop * Math.max(0, 1 - waitShare / (host.loop || 1)) }
+    })
+    return neededHosts(withoutWaits)
   }
 
   get #missing(): number {

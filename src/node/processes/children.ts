@@ -13,6 +13,7 @@ import { FIRST_GENERATION, type StartDeps } from './code-images.ts'
 import type { HostEvents } from './host-process.ts'
 import { hostsMaxOf, storeConnectionsOf } from './host-room.ts'
 import { Hosts } from './hosts.ts'
+import type { PoolProcess } from './pool-process.ts'
 import { Pools, type PoolsEvents } from './pools.ts'
 
 /** How long running requests get at a stop, of this node (planned) or of the whole cluster. */
@@ -42,6 +43,7 @@ interface ChildrenInit {
   readonly drawingTrial: () => string | undefined
   /** See `Pools`. */
   readonly poolWarmUpMs: () => number
+  readonly learnSharing: (pool: PoolProcess) => Promise<void>
   /** See `Hosts`. */
   readonly hostWarmUpMs: () => number
   /** Started by `aries dev`. */
@@ -102,6 +104,7 @@ export class Children {
         mayRest: init.isDev,
         readsLater: deps.images.isFirstShared && started.map.nodes[0]?.id !== entry.id,
         warmUpMs: init.poolWarmUpMs,
+        learnSharing: init.learnSharing,
         classes: () =>
           init.isDev ? Array.from(config().classes, ([name, { file }]) => [name, file]) : [],
         setup: (generation) => ({

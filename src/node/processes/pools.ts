@@ -39,6 +39,8 @@ interface PoolsInit {
   readonly readsLater?: boolean
   /** How long a new process may start its threads before it gets requests. 0: no other node serves meanwhile. */
   readonly warmUpMs: () => number
+  /** See `SharedTasks.learn`. */
+  readonly learnSharing: (pool: PoolProcess) => Promise<void>
 }
 
 /** The pool process of a node. One that may rest also starts once unasked, to keep the code of the tasks (ADR 33). */
@@ -197,7 +199,11 @@ export class Pools extends Supervisor<PoolMethods, PoolProcess> {
         classes: this.#init.classes(),
         threads: everywhere ? 'all' : 'none',
       })
-      .then(() => (everywhere ? pool.call('warm-up') : undefined))
+      .then(async () => {
+        if (!everywhere) return
+        await pool.call('warm-up')
+        await this.#init.learnSharing(pool)
+      })
       .catch(() => undefined)
       .then(() => this.#restWhenIdle(pool))
     return this.untilLoaded(loading, this.#init.warmUpMs)
