@@ -7,6 +7,7 @@ import { NO_TOKENS } from '../../src/base/keys.ts'
 import { VERSION } from '../../src/base/version.ts'
 import { type Clock, realWorld } from '../../src/base/world.ts'
 import { configSchema } from '../../src/config/schema.ts'
+import { READY_TIMEOUT_MS } from '../../src/node/processes/child.ts'
 import { CodeImages } from '../../src/node/processes/code-images.ts'
 import { Pools } from '../../src/node/processes/pools.ts'
 import { log } from '../helpers/log.ts'
@@ -23,12 +24,13 @@ function poolsOf(
   changed = (): void => undefined,
   clock: Clock = realWorld.clock,
   task = HELLO,
+  warmUpMs = (): number => 0,
 ): Pools {
   const pools = new Pools(
     { images: new CodeImages(() => undefined), log, world: { ...realWorld, clock } },
     {
       mayRest,
-      warmUpMs: () => 0,
+      warmUpMs,
       learnSharing: async () => {},
       classes: () => [],
       setup: () => ({
@@ -151,4 +153,45 @@ t.test('a run with a thread of its own tells its wait, if the front asks', async
     'the task shares a thread',
     async () => (await waitOf({ 'aries-wait': '1' })) === null,
   )
+})
+
+const HANGS = { 'hangs.mjs': 'await new Promise((resolve) => setTimeout(resolve, 600_000))' }
+
+t.test('a module that hangs in the warm-up does not fail the start', async (t) => {
+  const limits: (() => void)[] = []
+  const after: Clock['after'] = (ms, run) => {
+    if (ms === READY_TIMEOUT_MS) limits.push(run)
+    return realWorld.clock.after(ms, run)
+  }
+  let warmUpMs = READY_TIMEOUT_MS
+  const task = join(t.testdir(HANGS), 'hangs.mjs')
+  const pools = poolsOf(t, false, undefined, { ...realWorld.clock, after }, task, () => warmUpMs)
+  const starting = pools.start()
+  await until('it listens', () => pools.all[0]?.isUsable === true)
+  const [pool] = pools.all
+  // The limit of the start began before the warm-up, so it ends first.
+  limits[0]!()
+  await t.resolves(starting)
+  warmUpMs = 0
+  await t.rejects(until('it is ended', () => !pool!.isUsable, 1_000))
+  t.equal(pools.current?.pid, pool!.pid)
+})
+
+t.test('a pool that serves before the end of its warm-up stays', async (t) => {
+  let warmUpMs = 0
+  const task = join(t.testdir(HANGS), 'hangs.mjs')
+  const pools = poolsOf(t, false, undefined, undefined, task, () => warmUpMs)
+  await pools.start()
+  const deploying = pools.begin(2).catch(() => undefined)
+  const next = pools.all[1]!
+  await until('the process of a deploy listens', () => next.isUsable)
+  warmUpMs = READY_TIMEOUT_MS
+  process.kill(pools.current!.pid, 'SIGKILL')
+  await until('another one warms up', () => !pools.current && pools.all[1]?.isUsable === true)
+  const pool = pools.all[1]
+  pools.discard(next)
+  await deploying
+  await until('it serves when that of the deploy has ended', () => pools.current === pool)
+  warmUpMs = 0
+  await t.rejects(until('it is ended', () => !pool!.isUsable, 1_000))
 })

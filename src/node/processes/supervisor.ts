@@ -220,7 +220,11 @@ export abstract class Supervisor<Methods extends ChildMethods, P extends ServerP
   protected async startFirst(): Promise<void> {
     const words = `no ${this.#kind.role} process was ready after ${READY_TIMEOUT_MS} ms`
     const { promise, reject } = this.#firstReady
-    const late = this.deps.world.clock.after(READY_TIMEOUT_MS, () => reject(new Error(words)))
+    const late = this.deps.world.clock.after(READY_TIMEOUT_MS, () => {
+      // One that only waits for its modules has started.
+      if (!this.current) this.#promoteAnother()
+      if (!this.current) reject(new Error(words))
+    })
     this.wake()
     await promise
     late.cancel()
@@ -341,9 +345,9 @@ export abstract class Supervisor<Methods extends ChildMethods, P extends ServerP
     else this.startMissing()
   }
 
-  /** Makes a process that has just started current or spare, unless it has ended or its code is outdated. */
+  /** Makes a process that has just started current or spare, unless it has ended, serves already, or has outdated code. */
   #assign(process: P): void {
-    if (!process.isUsable) return
+    if (!process.isUsable || process === this.current) return
     if (!this.current) this.promote(process)
     else if (this.keepsSpare && !this.spare && process.generation === this.generation) {
       this.spare = process
