@@ -115,7 +115,7 @@ t.test('errors by design convict only if too few of their callers handle them', 
 function undoneMs(
   isBusy: boolean,
   count: number,
-  newAt: (nowMs: number) => 'quick' | 'slow' | 'hangs',
+  newAt: (nowMs: number) => 'quick' | 'slow' | 'hangs' | 'idle',
 ) {
   const verdict = new Verdict()
   const tallyOf = (how: string): Tally => ({
@@ -127,7 +127,8 @@ function undoneMs(
     ...(how === 'hangs' && { overdue: count }),
   })
   for (let nowMs = 0; nowMs < 90_000; nowMs += 500) {
-    const tallies = { old: [tallyOf('quick')], new: nowMs < 5_000 ? [] : [tallyOf(newAt(nowMs))] }
+    const isIdle = nowMs < 5_000 || newAt(nowMs) === 'idle'
+    const tallies = { old: [tallyOf('quick')], new: isIdle ? [] : [tallyOf(newAt(nowMs))] }
     const report = { ...EMPTY_REPORT, node: 'n1', follows: FOLLOWS, tallies, isBusy }
     if (verdict.round([report], CIRCUMSTANCES, nowMs)) return nowMs
     if (nowMs > 10_000 && newAt(nowMs) !== 'quick' && !verdict.doubt) return 'the trial may end'
@@ -154,4 +155,10 @@ t.test('cold code may be slow for a while on busy cores', async (t) => {
     undoneMs(false, 50, warming),
     'nor does code that has run often',
   )
+})
+
+t.test('slow code is not accepted because its requests pause in the extra time', async (t) => {
+  const pausing = (nowMs: number) => (nowMs < 17_000 ? 'slow' : 'idle')
+  t.type(undoneMs(false, 2, pausing), 'number')
+  t.type(undoneMs(true, 2, pausing), 'number')
 })

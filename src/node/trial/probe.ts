@@ -23,6 +23,8 @@ const PERIOD_MS_MIN = 1_500
 /** A probe ends after this time without a bad turn, and at the latest after the second. */
 const QUIET_MS = 15_000
 const PROBE_MS_MAX = 90_000
+/** After a conviction that was put off, the new code needs so many good turns in a row. */
+const RECOVERED_TURNS_MIN = 3
 /** Most workers that are remembered of one kind of turn. */
 export const WORKERS_MAX = 5_000
 
@@ -121,6 +123,8 @@ interface ProbeInit {
   readonly history: Share
   /** New code with a lower rate of bad turns is not convicted. */
   readonly rateMin: number
+  /** An earlier probe has found the new code worse, so a lack of turns does not acquit it. */
+  readonly isRepeated?: boolean
 }
 
 export class Probe {
@@ -138,6 +142,7 @@ export class Probe {
   /** The turns of the new code after its trouble has had time to pass. */
   readonly #late = new Share()
   #badRounds = 0
+  #turnsSinceBad = 0
   #lastBadMs: number
 
   constructor(init: ProbeInit, nowMs: number) {
@@ -153,7 +158,7 @@ export class Probe {
 
   /** The same experiment, without the turns so far. */
   repeated(nowMs: number): Probe {
-    return new Probe(this.#init, nowMs)
+    return new Probe({ ...this.#init, isRepeated: true }, nowMs)
   }
 
   suspect(worker: string, turns: Share, nowMs: number): void {
@@ -170,6 +175,7 @@ export class Probe {
       if (nowMs > this.#lastBadMs) this.#badRounds++
       this.#lastBadMs = nowMs
     }
+    if (side === 'new') this.#turnsSinceBad = bad > 0 ? 0 : this.#turnsSinceBad + all
     if (side === 'new') this.#fresh.add(bad, all)
     if (side === 'new' && nowMs - this.beganMs >= this.#passingMs) this.#late.add(bad, all)
     if (side === 'new' && this.#totals.old.all === 0) return
@@ -190,7 +196,10 @@ export class Probe {
     const { old, new: fresh } = this.#totals
     const isShared =
       !this.crossover && old.bad >= BAD_TURNS_MIN && fresh.rate <= toleratedRate(old.rate)
-    const isOver = nowMs - this.#lastBadMs > QUIET_MS || nowMs - this.beganMs > PROBE_MS_MAX
+    const isQuiet = nowMs - this.#lastBadMs > QUIET_MS
+    if (isQuiet && this.#init.isRepeated && this.#turnsSinceBad < RECOVERED_TURNS_MIN)
+      return 'worse'
+    const isOver = isQuiet || nowMs - this.beganMs > PROBE_MS_MAX
     return isShared || isOver ? 'acquitted' : undefined
   }
 
