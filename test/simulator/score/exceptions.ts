@@ -10,4 +10,8 @@ export interface Exceptions {
   readonly excused?: Readonly<Record<string, string>>
 }
 
-export const EXCEPTIONS: Readonly<Record<string, Exceptions>> = {}
+export const EXCEPTIONS: Readonly<Record<string, Exceptions>> = {
+  '62efb7b7': {
+    patches: [['test/simulator/trial-world.ts', 'node/deploy/course.ts', 'node/trial/course.ts']],
+  },
+}
