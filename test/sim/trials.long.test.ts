@@ -21,6 +21,12 @@ for (const [name, fault] of Object.entries(FAULTS)) {
       outcomes.filter(({ info }) => !info.finding).map(({ story }) => story),
       [],
     )
+    const onBusyNodes = seeds(20).map((seed) => runTrial(seed, fault, { isBusy: true }))
+    t.same(
+      onBusyNodes.filter(({ info }) => !info.finding).map(({ story }) => story),
+      [],
+      'also on busy nodes',
+    )
     if (name.includes('slower')) return
     const lateMs = outcomes.map((outcome) => outcome.lateMs).sort((a, b) => a - b)
     t.ok(

@@ -232,7 +232,7 @@ function poisson(random: Random, mean: number): number {
 export function runTrial(
   seed: number,
   fault?: Influence,
-  { old: oldFault, added = [] }: Partial<Change> = {},
+  { old: oldFault, added = [], isBusy = false }: Partial<Change & { isBusy: boolean }> = {},
 ): Outcome {
   const random = seededRandom(seed)
   const nodes = Array.from({ length: 1 + Math.floor(random.next() * 4) }, (_, i) => `n${i}`)
@@ -355,7 +355,7 @@ export function runTrial(
       if (tasks[i])
         for (const side of ['old', 'new'] as const)
           add(tasks[i], side, side === 'new' ? taskPart : 1 - taskPart, taskPart)
-      return { ...EMPTY_REPORT, node, follows: info, reached: stage, release, tallies }
+      return { ...EMPTY_REPORT, node, follows: info, reached: stage, release, tallies, isBusy }
     })
     // After the turns, because an order takes effect a round later.
     if (stage === 'share') share ??= pick(id)
