@@ -48,14 +48,14 @@ export async function playCommand({ project, config, url, third, run, step }: St
   await step('a command needs a program that the machines have', async (t) => {
     const manifest = { type: 'module', scripts: { start: 'node pay/server.js' } }
     writeFiles(project, { 'package.json': JSON.stringify(manifest) })
-    const { code, stderr } = await push('npm start', 'one')
+    const { code, stderr } = await push('pnpm start', 'one')
     t.equal(code, 1)
-    t.match(stderr, /n3.*the program npm is neither.*write the line of the script itself/s)
+    t.match(stderr, /n3.*the program pnpm is neither.*write the line of the script itself/s)
     t.comment(stderr)
   })
 
   await step('a command goes through a push, a rollback and restarts of a unit', async (t) => {
-    t.match(await push('node pay/server.js', 'one', '--trial', '0'), { code: 0 })
+    t.match(await push('npm start', 'one', '--trial', '0'), { code: 0 }, 'the package has npm')
     const visitors = new Visitors(url, '/slow')
     t.teardown(() => visitors.stop())
     t.match(await push('node pay/server.js', 'two', '--trial', '8s'), { code: 0 })
