@@ -6,7 +6,7 @@ import { type Outcome, type RunOptions, runBenchmark } from './benchmark.ts'
 import { countOption, listOption, wholeNumber } from './options.ts'
 import { formatCells, machine, progress } from './report.ts'
 import type { Clients, Harms } from './year/clients.ts'
-import { busyPercentDuring } from './year/cores.ts'
+import { busyPercentDuring, correctedRate } from './year/cores.ts'
 import { deal, missingOf, resume, type Turn } from './year/deck.ts'
 import { EVENTS } from './year/events.ts'
 import { currentCommit, readFigures, setupOf, writeFigures } from './year/figures.ts'
@@ -137,7 +137,12 @@ async function play({ seed, ...turn }: Turn, stage: Stage): Promise<Play> {
 }
 
 /** Gives each play to `keep` as soon as it has ended. */
-async function playAll(turns: Turn[], stage: Stage, minutes: number, keep: (play: Play) => void) {
+async function playAll(
+  turns: Turn[],
+  stage: Stage,
+  { minutes, busy }: { minutes: number; busy?: number | undefined },
+  keep: (play: Play) => void,
+) {
   for (const [i, turn] of turns.entries()) {
     if (process.uptime() > 60 * minutes) break
     progress(`${i + 1} of ${turns.length}: ${titleOf(turn)}`)
@@ -151,6 +156,8 @@ async function playAll(turns: Turn[], stage: Stage, minutes: number, keep: (play
     const course = `acts for ${actSeconds} s of ${tookSeconds}, then ${calmBusyPercent} % busy`
     progress(`  ${course}: ${cells.join(', ') || 'no harm'}${healing}`)
     keep(played)
+    if (busy !== undefined)
+      stage.clients.setRate(correctedRate(stage.clients.rate, calmBusyPercent!, busy))
   }
 }
 
@@ -208,7 +215,7 @@ async function run(options: Options): Promise<Outcome> {
     { ...plan, logs: options.logs },
     (stage) => {
       progress(`the seed is ${plan.seed}`)
-      return playAll(due, stage, minutes, keep)
+      return playAll(due, stage, { minutes, busy: plan.busy }, keep)
     },
   )
   const { plays, setup } = figures(isAudited)

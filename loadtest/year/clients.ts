@@ -45,10 +45,10 @@ export type Harms = ReadonlyMap<ProgramName, Harm>
 
 export class Clients {
   readonly #running: Running[] = []
-  readonly #firstRate: number
+  #rate: number
 
   constructor(firstRate: number) {
-    this.#firstRate = firstRate
+    this.#rate = firstRate
   }
 
   /** One program after another, because all would load their code and open their workers on the same cores. */
@@ -59,7 +59,7 @@ export class Clients {
     )) {
       await awaitRoom()
       const [, start] = PROGRAMS[name]
-      const perSecond = perSecondOf(name, this.#firstRate)
+      const perSecond = perSecondOf(name, this.#rate)
       const meter = new Meter(perSecond, (text) => note(`${name}: ${text}`))
       const program = start(meter, upstream)
       let pieces = 0
@@ -69,8 +69,13 @@ export class Clients {
     }
   }
 
+  get rate(): number {
+    return this.#rate
+  }
+
   /** Multiplies the work of the table. */
   setRate(rate: number): void {
+    this.#rate = rate
     for (const each of this.#running) {
       const perSecond = perSecondOf(each.name, rate)
       if (perSecond === each.meter.perSecond) continue

@@ -37,6 +37,15 @@ export async function awaitRoom(): Promise<void> {
   }
 }
 
+const rounded = (rate: number): number => Math.max(RATE_MIN, Math.round(10 * rate) / 10)
+
+/** The rate for the next play, because the speed of a shared machine changes. */
+export function correctedRate(rate: number, busyPercent: number, wantedPercent: number): number {
+  const excess = busyPercent - wantedPercent
+  if (excess >= 0 && excess <= EXCESS_PERCENT_MAX) return rate
+  return rounded(rate + (EXCESS_PERCENT_MAX / 2 - excess) / FIRST_SLOPE_PERCENT)
+}
+
 /**
  * Resolves with the last rate that it has tried, which is at least `RATE_MIN`. It aims above `wantedPercent`, because processes need
  * less when they have run for a while.
@@ -58,7 +67,7 @@ export async function findRate(
         ? (0.75 * (busy - base)) / (rate - RATE_MIN)
         : FIRST_SLOPE_PERCENT
     const next = Math.min(rate + (aim - busy) / slope, 4 * rate)
-    rate = Math.max(RATE_MIN, Math.round(10 * next) / 10)
+    rate = rounded(next)
     busy = await busyPercentAt(rate)
   }
   throw new Error(`no rate keeps the cores ${wantedPercent} % busy`)

@@ -87,7 +87,7 @@ export async function onStage(
   }
 }
 
-/** Leaves the clients at the rate of the whole run. */
+/** Leaves the clients at the rate of the first play. */
 async function setLoad(clients: Clients, busy: number): Promise<void> {
   await findRate(busy, async (tried) => {
     clients.setRate(tried)

@@ -4,7 +4,7 @@ import t from 'tap'
 import { originOfYear, verdictOf, wholeYear } from '../../docs/results/pages/year.ts'
 import { faultsOfRecords } from '../../loadtest/year/background.ts'
 import { talking } from '../../loadtest/year/connections.ts'
-import { busyPercentBetween, findRate } from '../../loadtest/year/cores.ts'
+import { busyPercentBetween, correctedRate, findRate } from '../../loadtest/year/cores.ts'
 import { deal, missingOf, resume, type Turn } from '../../loadtest/year/deck.ts'
 import { readFigures, setupOf, writeFigures } from '../../loadtest/year/figures.ts'
 import { ADDRESS, configOf, filesOfSetUp } from '../../loadtest/year/files.ts'
@@ -243,6 +243,15 @@ t.test('the rate keeps the cores a little busier than wanted, and has a floor', 
     findRate(60, async () => 50),
     /no rate keeps the cores 60 % busy/,
   )
+})
+
+t.test('the rate follows a machine whose speed changes', async (t) => {
+  for (const base of [35, 55, 80]) {
+    const busyAt = (rate: number) => base + 10 * rate
+    let rate = 2
+    for (let plays = 0; plays < 3; plays++) rate = correctedRate(rate, busyAt(rate), 60)
+    t.ok(base > 60 ? rate === 0.5 : busyAt(rate) >= 60 && busyAt(rate) <= 66, `rate ${rate}`)
+  }
 })
 
 t.test('the audit finds a due time that has run twice, and two clocks at once', async (t) => {
