@@ -6,7 +6,6 @@ import type { LoadVector } from '../../gossip/types.ts'
 import { speedOf } from '../../placement/cost.ts'
 import { type HostLoad, neededHosts } from '../../placement/host-balance.ts'
 import { LOOP_FULL } from '../../placement/limits.ts'
-import type { CpuWait } from '../load/cpu-wait.ts'
 import type { HostProcess } from '../processes/host-process.ts'
 import { type Resources, type Room, roomForHosts } from '../processes/host-room.ts'
 import type { Hosts } from '../processes/hosts.ts'
@@ -28,7 +27,8 @@ interface HostScalerDeps {
   readonly open: OpenWorkers
   readonly mover: Mover
   readonly releases: { finish(): Promise<void> }
-  readonly cpuWait: Pick<CpuWait, 'waitShareOf'>
+  /** Its own `CpuWait`, which measures from one call to the next. */
+  readonly cpuWait: { waitShareOf(host: HostProcess): number }
   readonly log: Logger
   readonly world: World
 }
