@@ -105,6 +105,21 @@ function storePart(folder: string): string[] {
   return [figuresTable([['event', 'tries', ...programs], ...rows]), originsOf(own)]
 }
 
+/** A row for each push of `year-pushes.json`. */
+function pushesPart(folder: string): string[] {
+  const { reports } = new Results<Play>(folder, 'year')
+  const own = reports.filter(({ file }) => file === 'year-pushes.json')
+  const plays = own.flatMap(({ rows }) => rows)
+  const [titles, ...cells] = playsTableOf(plays)
+  const rows = plays.map(({ actSeconds, calmBusyPercent, harm }, i) => {
+    const { 'socket.io': _, ...others } = harm
+    const failed = Object.values(others).reduce((sum, each) => sum + each.failed, 0)
+    return [`${actSeconds}`, `${calmBusyPercent}`, `${failed}`, ...cells[i]!.slice(1)]
+  })
+  const head = ['the push takes, s', 'busy after it, %', 'failed, without socket.io']
+  return [figuresTable([[...head, ...titles!.slice(1)], ...rows]), originsOf(own)]
+}
+
 export function yearParts(folder: string): Record<string, string[]> {
   const report = wholeYear(folder)
   const drawn = report.rows
@@ -115,6 +130,7 @@ export function yearParts(folder: string): Record<string, string[]> {
     planned: [failures.join('\n') || 'None.'],
     year: [figuresTable(tableOf(report.rows)), originOfYear(report)],
     verdict: verdictOf(report.rows),
+    pushes: pushesPart(folder),
     config: configParts(),
     store: storePart(folder),
     drawn: [figuresTable(playsTableOf(drawn))],
