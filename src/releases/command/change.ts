@@ -14,7 +14,14 @@ import { settle } from './settle.ts'
 import { Staging } from './staging.ts'
 import { storeVariables, takeStoredVariables } from './stored-variables.ts'
 import { SwitchOver } from './switch-over.ts'
-import { failureText, finalText, restartLines, shortList, unknownText } from './texts.ts'
+import {
+  failureText,
+  finalText,
+  pauseLines,
+  restartLines,
+  shortList,
+  unknownText,
+} from './texts.ts'
 
 const NAMES_LENGTH_MAX = 100
 
@@ -185,7 +192,8 @@ export class Change {
     // Otherwise the members go back when they no longer hear from this command.
     const failures = isRecorded ? await this.#settle(false) : []
     const { ledger } = cluster
-    throw new AriesError(code, failureText({ release, outcome, ledger }, [reason, ...failures]))
+    const reasons = [reason, ...pauseLines(cluster.pauseMs), ...failures]
+    throw new AriesError(code, failureText({ release, outcome, ledger }, reasons))
   }
 
   #settle(isAccepted: boolean): Promise<string[]> {

@@ -45,6 +45,8 @@ export class Cluster {
   readonly leftBehind: LeftBehind[] = []
   readonly token: string = randomUUID()
   ledger: Ledger
+  /** The longest time in which the command has sent no heartbeat. */
+  pauseMs = 0
   /** With those that are left behind. */
   readonly #reached: readonly Reached[]
   readonly #unreached: readonly Unreached[]
@@ -367,7 +369,11 @@ export class Cluster {
       lost.promise.catch(() => undefined)
       this.#lost.set(member, lost)
     }
+    // The monotonic clock stands still while a computer sleeps.
+    let beatMs = Date.now()
     this.#heartbeat = setInterval(() => {
+      this.pauseMs = Math.max(this.pauseMs, Date.now() - beatMs)
+      beatMs = Date.now()
       for (const member of this.#reached) {
         member.client.call('heartbeat', { token: this.token }, SILENCE_MS_MAX).then(
           ({ replacedBy }) => {

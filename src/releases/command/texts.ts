@@ -5,7 +5,7 @@ import { bytes, count, table } from '../../admin/text.ts'
 import type { CommandLine } from '../../config/schema/command.ts'
 import type { Ledger } from '../shared/ledger.ts'
 import { bytesOf, type FileChanges } from '../shared/manifest.ts'
-import { COMMAND_TEXT_LENGTH_MAX, type Findings } from '../shared/steps.ts'
+import { COMMAND_TEXT_LENGTH_MAX, type Findings, SILENCE_MS_MAX } from '../shared/steps.ts'
 import type { Packed } from './pack.ts'
 import { isOwn } from './project-settings.ts'
 
@@ -129,6 +129,14 @@ export function failureText(
       : `the change of ${variables} is ${outcome}, and the cluster keeps its variables:`,
     ...[...reasons, ...(isStopped ? [lasting] : [])].map(indented),
   ].join('\n')
+}
+
+/** The members cannot tell a command that pauses from one that was killed. */
+export function pauseLines(pauseMs: number): string[] {
+  if (pauseMs < SILENCE_MS_MAX) return []
+  return [
+    `this command has paused for ${Math.round(pauseMs / 1_000)} s, as it does on a computer that sleeps or is overloaded, and the members give up after ${SILENCE_MS_MAX / 1_000} s; run it again`,
+  ]
 }
 
 /** A deploy has failed, and the command cannot learn whether the nodes have migrated states. */
