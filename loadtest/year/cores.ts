@@ -11,6 +11,8 @@ export const RATE_MIN = 0.5
 /** A guess of what one more unit of the rate adds. */
 const FIRST_SLOPE_PERCENT = 12
 const TRIES_MAX = 12
+/** On full cores, the share no longer tells how much work waits. */
+const FULL_PERCENT = 95
 const ROOM = { busyPercentMax: 85, lookMs: 1_000, looksMax: 15 }
 
 /** Takes two results of `os.cpus()`. */
@@ -58,7 +60,7 @@ export async function findRate(
   const base = await busyPercentAt(RATE_MIN)
   let [rate, busy] = [RATE_MIN, base]
   for (let tries = 1; tries < TRIES_MAX; tries++) {
-    const mayExceed = rate === RATE_MIN || tries > TRIES_MAX / 2
+    const mayExceed = rate === RATE_MIN || (tries > TRIES_MAX / 2 && busy < FULL_PERCENT)
     if (busy > wantedPercent && (mayExceed || busy <= wantedPercent + EXCESS_PERCENT_MAX))
       return rate
     // Further requests cost less than the first, because they share wake-ups and commits.

@@ -243,6 +243,11 @@ t.test('the rate keeps the cores a little busier than wanted, and has a floor', 
     findRate(60, async () => 50),
     /no rate keeps the cores 60 % busy/,
   )
+  await t.rejects(
+    findRate(85, async (rate) => (rate > 0.5 ? 99 : 50)),
+    /no rate keeps the cores 85 % busy/,
+    'full cores do not count',
+  )
 })
 
 t.test('the rate follows a machine whose speed changes', async (t) => {
