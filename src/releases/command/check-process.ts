@@ -14,8 +14,11 @@ import type { RunResult } from './owner-check.ts'
 const OUTPUT_LENGTH_MAX = 16_384
 /** The exit code of a shell that does not find a program. */
 const NOT_FOUND = 127
-/** Through this shell, a list reports a missing program as a string does. */
-const SHELL = ['/bin/sh', '-c', 'exec "$@"', 'push.check']
+/**
+ * Through this shell, a list reports a missing program as a string does. It waits for a line, which comes when the guard knows
+ * the run. This process has a low priority, so the check could otherwise be far ahead of that.
+ */
+const SHELL = ['/bin/sh', '-c', 'read -r _ && exec "$@" </dev/null', 'push.check']
 
 interface CheckProcess {
   readonly command: CommandLine
@@ -39,12 +42,13 @@ export async function runCheck(
     typeof command === 'string' ? command : command.map((each) => filled(each, env)),
   )
   let output = ''
-  const start = { argv: [...SHELL, ...argv], cwd, env, sparesDaemons: true }
+  const start = { argv: [...SHELL, ...argv], cwd, env, hasInput: true, sparesDaemons: true }
   const program = await Program.start(start, async (_, chunks) => {
     const decoder = new StringDecoder()
     for await (const chunk of chunks)
       output = (output + decoder.write(chunk)).slice(-OUTPUT_LENGTH_MAX)
   }).catch((error: Error) => refuse(`push.check could not be started in ${cwd}: ${error.message}`))
+  program.input?.end('\n')
   const kill = (): void => void program.end()
   const limit = AbortSignal.timeout(timeoutMs)
   const stop = AbortSignal.any([signal, limit])

@@ -125,6 +125,13 @@ await t.test('a command that is killed leaves no process of its check', SLOW, as
   t.pass('the child has ended')
 })
 
+await t.test('nor does a command that is killed while its check starts', SLOW, async (t) => {
+  write({ push: { check: `echo $$ > '${PID}'; kill -KILL $PPID; exec sleep 600` } })
+  await fleet.aries('push')
+  await until('its check ends', () => !isAlive(Number(readFileSync(PID, 'utf8'))), PATIENCE_MS)
+  t.pass('the check has ended')
+})
+
 await t.test('a push without a trial and a rollback run no check', SLOW, async (t) => {
   write({ task: 'wrong' })
   writeFileSync(ORDER, 'fail')
