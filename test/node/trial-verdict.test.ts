@@ -111,11 +111,12 @@ t.test('errors by design convict only if too few of their callers handle them', 
   t.match(judge(withHandled(0)).reason, 'calls of room have failed')
 })
 
-/** When the verdict undoes a task that gets so many requests in each half second. `newAt` makes them slow. */
+/** When the verdict undoes a task that gets so many requests in each half second. `newAt` makes them slow, and they double at `surgeMs`. */
 function undoneMs(
   isBusy: boolean,
   count: number,
   newAt: (nowMs: number) => 'quick' | 'slow' | 'hangs' | 'idle',
+  surgeMs = Number.POSITIVE_INFINITY,
 ) {
   const verdict = new Verdict()
   const tallyOf = (how: string): Tally => ({
@@ -130,7 +131,9 @@ function undoneMs(
     const isIdle = nowMs < 5_000 || newAt(nowMs) === 'idle'
     const tallies = { old: [tallyOf('quick')], new: isIdle ? [] : [tallyOf(newAt(nowMs))] }
     const report = { ...EMPTY_REPORT, node: 'n1', follows: FOLLOWS, tallies, isBusy }
-    if (verdict.round([report], CIRCUMSTANCES, nowMs)) return nowMs
+    const isFirstShare = nowMs < surgeMs
+    const reports = isFirstShare ? [report] : [report, report]
+    if (verdict.round(reports, { ...CIRCUMSTANCES, isFirstShare }, nowMs)) return nowMs
     if (nowMs > 10_000 && newAt(nowMs) !== 'quick' && !verdict.doubt) return 'the trial may end'
   }
   return 'never'
@@ -161,4 +164,14 @@ t.test('slow code is not accepted because its requests pause in the extra time',
   const pausing = (nowMs: number) => (nowMs < 17_000 ? 'slow' : 'idle')
   t.type(undoneMs(false, 2, pausing), 'number')
   t.type(undoneMs(true, 2, pausing), 'number')
+})
+
+t.test('a surge in the extra time does not count as a pause', async (t) => {
+  const warming = (nowMs: number) => (nowMs < 17_000 ? 'slow' : 'quick')
+  t.equal(undoneMs(true, 2, warming, 13_000), 'never')
+  t.type(
+    undoneMs(true, 2, () => 'slow', 13_000),
+    'number',
+    'code that stays slow is undone',
+  )
 })

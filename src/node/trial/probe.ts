@@ -156,6 +156,10 @@ export class Probe {
     return this.#init.isOfNewWork
   }
 
+  get isRepeated(): boolean {
+    return this.#init.isRepeated === true
+  }
+
   /** The same experiment, without the turns so far. */
   repeated(nowMs: number): Probe {
     return new Probe({ ...this.#init, isRepeated: true }, nowMs)

@@ -234,7 +234,8 @@ export class Verdict {
   #add(tally: Tally, node: string, side: Side, nowMs: number): void {
     const group = this.#groupOf(tally)
     for (const suspicion of group?.suspicions ?? []) {
-      if (suspicion.measure === 'failures' || nowMs >= this.#warmMs)
+      // Without its quick turns, a repeated probe would convict.
+      if (suspicion.measure === 'failures' || nowMs >= this.#warmMs || suspicion.probe?.isRepeated)
         suspicion.add(tally, node, side, nowMs)
     }
     group?.outage.add(tally, side, nowMs)
