@@ -45,8 +45,8 @@ export class Cluster {
   readonly leftBehind: LeftBehind[] = []
   readonly token: string = randomUUID()
   ledger: Ledger
-  /** The longest time in which the command has sent no heartbeat. */
-  pauseMs = 0
+  #pauseMs = 0
+  #beatMs: number | undefined
   /** With those that are left behind. */
   readonly #reached: readonly Reached[]
   readonly #unreached: readonly Unreached[]
@@ -75,6 +75,11 @@ export class Cluster {
   ): Promise<Cluster> {
     const patience = command?.isForced ? 'ask-briefly' : 'ask-again'
     return new Cluster(await findMembers(admin, keys, command ? patience : 'ask-once'), command)
+  }
+
+  /** The longest time in which the command has sent no heartbeat. After a sleep, the next one may not be due yet. */
+  get pauseMs(): number {
+    return Math.max(this.#pauseMs, Date.now() - (this.#beatMs ?? Date.now()))
   }
 
   get isForced(): boolean {
@@ -370,10 +375,10 @@ export class Cluster {
       this.#lost.set(member, lost)
     }
     // The monotonic clock stands still while a computer sleeps.
-    let beatMs = Date.now()
+    this.#beatMs = Date.now()
     this.#heartbeat = setInterval(() => {
-      this.pauseMs = Math.max(this.pauseMs, Date.now() - beatMs)
-      beatMs = Date.now()
+      this.#pauseMs = this.pauseMs
+      this.#beatMs = Date.now()
       for (const member of this.#reached) {
         member.client.call('heartbeat', { token: this.token }, SILENCE_MS_MAX).then(
           ({ replacedBy }) => {

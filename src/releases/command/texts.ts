@@ -135,7 +135,7 @@ export function failureText(
 export function pauseLines(pauseMs: number): string[] {
   if (pauseMs < SILENCE_MS_MAX) return []
   return [
-    `this command has paused for ${Math.round(pauseMs / 1_000)} s, as it does on a computer that sleeps or is overloaded, and the members give up after ${SILENCE_MS_MAX / 1_000} s; run it again`,
+    `this command has paused for ${Math.round(pauseMs / 1_000)} s, as it does on a computer that sleeps or is overloaded, and the members give up after ${SILENCE_MS_MAX / 1_000} s; if that was the cause, run it again`,
   ]
 }
 
