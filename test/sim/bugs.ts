@@ -272,19 +272,6 @@ export const BUGS: readonly MoveBug[] = [
         : original(name, value)`,
   },
   {
-    name: 'messages that waited too long are handled again for each other',
-    phase: 'rest',
-    file: 'host/worker/sessions/session-inbox.ts',
-    in: 'MessageMail.fail',
-    instead: `(original, error) => {
-      const round = this.#round
-      this.#round = this.#inbox.round
-      this.#inbox.retry = () => setTimeout(() => this.#inbox.resume(), RETRY_MS)
-      original(error)
-      this.#round = round
-    }`,
-  },
-  {
     name: 'the file of a database is shared without the pages in its log',
     phase: 'database',
     file: 'host/worker/sql/file-database.ts',

@@ -79,6 +79,7 @@ for (const [area, what] of [
   ['failed-wake', 'a session outlives a wake that fails for the store'],
   ['unheard-drain', 'a node that is drained by force answers no read with old state'],
   ['resigned-node', 'a node that gives up its lease answers no read with old state'],
+  ['late-messages', 'messages that have waited too long are handled once'],
   ['late-move', 'a late move leaves a worker alone that already sleeps at its target'],
 ] as const) {
   t.test(what, async (t) => {

@@ -44,6 +44,18 @@ const SCRIPTED_BUGS = {
     in: 'Lease.resign',
     instead: '() => void this.#deps.store.leave(this.#init.node, this.#incarnation)',
   },
+  'late-messages': {
+    name: 'messages that waited too long are handled again for each other',
+    file: 'host/worker/sessions/session-inbox.ts',
+    in: 'MessageMail.fail',
+    instead: `(original, error) => {
+      const round = this.#round
+      this.#round = this.#inbox.round
+      this.#inbox.retry = () => setTimeout(() => this.#inbox.resume(), RETRY_MS)
+      original(error)
+      this.#round = round
+    }`,
+  },
   'late-move': {
     name: 'a move overlooks that its worker sleeps at the target',
     file: 'host/moves/move-target.ts',

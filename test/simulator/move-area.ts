@@ -425,7 +425,8 @@ class MoveRun {
     for (const key of SESSION_KEYS) requests.change(key, true, {})
     sessions.connectAll()
     await until('the sessions are open', () => this.#isQuiet())
-    await script({ cluster, checks: this.#checks, requests, sessions, until, untilTraced, finish })
+    const [checks, runs] = [this.#checks, this.#runs]
+    await script({ cluster, checks, requests, runs, sessions, until, untilTraced, finish })
   }
 
   /** Crashes a host that has sessions, which faults at random places rarely do. Only durable sessions outlive that. */

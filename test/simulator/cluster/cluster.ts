@@ -39,7 +39,7 @@ const COPY_TIMEOUT_MS = 400
 const OWNER_TIMEOUT_MS = 6_000
 /** The front's timeout for a response of a target. */
 const RESPONSE_TIMEOUT_MS = 4_000
-const TURN_TIMEOUT_MS = 600
+export const TURN_TIMEOUT_MS = 600
 const WORKERS_MAX = 100
 
 /** The fronts share no virtual IP, so they only bear witness. */

@@ -1,9 +1,10 @@
 /** Orders of events that have shown bugs, and that random faults meet too rarely. A seed draws only their delays. */
 import type { Checks } from './checks.ts'
-import { CLASS, type Cluster } from './cluster.ts'
+import { CLASS, type Cluster, TURN_TIMEOUT_MS } from './cluster.ts'
 import { LARGE_KEY, MORTAL_KEY } from './ledger.ts'
 import { leasesOfNodes } from './programs.ts'
 import type { Requests } from './requests.ts'
+import type { Runs } from './runs.ts'
 import type { Sessions } from './sessions.ts'
 import { STORE_MACHINE } from './store.ts'
 
@@ -12,6 +13,7 @@ export interface Stage {
   readonly cluster: Cluster
   readonly checks: Checks
   readonly requests: Requests
+  readonly runs: Runs
   readonly sessions: Sessions
   until(what: string, holds: () => boolean): Promise<void>
   /** Waits for the next such line of the trace. */
@@ -125,8 +127,27 @@ async function readWhileOwnerEnds(
   await stage.finish('the last reads', Promise.all([reading, requests.read(id.key, 1)]))
 }
 
+/** Several messages of a session wait too long behind slow turns, and their retry meets another slow turn. */
+async function lateMessages(stage: Stage): Promise<void> {
+  const { cluster, requests, runs, sessions } = stage
+  const [key] = sessions.openKeys as [string]
+  const beginTurn = (): void => requests.change(key, false, { slowMs: 0.8 * TURN_TIMEOUT_MS })
+  const pause = () => new Promise<void>((resolve) => setTimeout(resolve, 0.2 * TURN_TIMEOUT_MS))
+  const ranBefore = runs.counts['request runs']
+  beginTurn()
+  beginTurn()
+  await stage.until('the first turn runs', () => runs.counts['request runs'] !== ranBefore)
+  await stage.finish('the second request arrives', cluster.call(cluster.nodes[0]!, pause))
+  for (let i = 0; i < 3; i++) sessions.sendAll()
+  for (let i = 0; i < 3; i++) {
+    await stage.until('the turns end', () => requests.pending === 0)
+    beginTurn()
+  }
+}
+
 export const SCRIPTS = {
   'failed-wake': failedWake,
+  'late-messages': lateMessages,
   'late-move': lateMove,
   'resigned-node': resignedNode,
   'unheard-drain': unheardDrain,
