@@ -59,7 +59,10 @@ export async function findRate(
   const aim = wantedPercent + EXCESS_PERCENT_MAX / 2
   const base = await busyPercentAt(RATE_MIN)
   let [rate, busy] = [RATE_MIN, base]
+  // A shared machine is faster for moments, and a rate that suits only those overloads it later.
+  let rateMax = Number.POSITIVE_INFINITY
   for (let tries = 1; tries < TRIES_MAX; tries++) {
+    if (busy >= FULL_PERCENT) rateMax = 0.95 * rate
     const mayExceed = rate === RATE_MIN || (tries > TRIES_MAX / 2 && busy < FULL_PERCENT)
     if (busy > wantedPercent && (mayExceed || busy <= wantedPercent + EXCESS_PERCENT_MAX))
       return rate
@@ -68,7 +71,7 @@ export async function findRate(
       rate > RATE_MIN && busy > base
         ? (0.75 * (busy - base)) / (rate - RATE_MIN)
         : FIRST_SLOPE_PERCENT
-    const next = Math.min(rate + (aim - busy) / slope, 4 * rate)
+    const next = Math.min(rate + (aim - busy) / slope, 4 * rate, rateMax)
     rate = rounded(next)
     busy = await busyPercentAt(rate)
   }

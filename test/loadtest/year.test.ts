@@ -250,6 +250,13 @@ t.test('the rate keeps the cores a little busier than wanted, and has a floor', 
   )
 })
 
+t.test('a fast moment of the machine does not lead above a rate that has filled it', async (t) => {
+  const readings = [54, 65, 99, 85, 83, 93, 97, 69, 89]
+  const rates: number[] = []
+  const rate = await findRate(85, async (rate) => readings[rates.push(rate) - 1]!)
+  t.ok(rate < rates[readings.indexOf(97)]!, rates.join(', '))
+})
+
 t.test('the rate follows a machine whose speed changes', async (t) => {
   for (const base of [35, 55, 80]) {
     const busyAt = (rate: number) => base + 10 * rate
