@@ -47,12 +47,19 @@ t.test('`auto` adds hosts under load, joins partners, and retires hosts at rest'
 
   const pids = await pidsOf(workers)
   const pair = [workers[0]!, workers[pids.findIndex((pid) => pid !== pids[0])]!] as const
-  const call = () =>
-    pair[0].run(async (self, key) => {
-      for (let i = 0; i < 20; i++) await self.workers.get<Scripted>('game', key).call.tell('')
+  // Bursts with pauses keep both hosts light at any speed. Two that are half full only join if their calls are quick.
+  const call = async () => {
+    await pair[0].run(async (self, key) => {
+      const { call } = self.workers.get<Scripted>('game', key)
+      await Promise.all(Array.from({ length: 50 }, () => call.tell('')))
     }, pair[1].key)
+    await sleep(250)
+  }
+  // A full third host keeps the others from retiring, which would join the partners, too.
+  const taken = await pidsOf(pair)
+  const third = workers[pids.findIndex((pid) => !taken.includes(pid))]!
   await underLoad(
-    [call],
+    [call, block(third)],
     'the partners share a host',
     async () => new Set(await pidsOf(pair)).size === 1,
   )
