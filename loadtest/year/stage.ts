@@ -65,6 +65,9 @@ export async function onStage(
     progress(`error: ${NEEDS}`)
     process.exit(1)
   }
+  // For the process in that network. V8's main thread spins until a helper thread has swept the heap. At the priority
+  // below, it would take a whole core from the cluster for that, and from the helper, too.
+  process.execArgv.push('--single-threaded-gc')
   await enterOwnNetwork()
   // Clients that wait for a core would send less, and measure their own delay. Their CPU time still counts as load.
   execFileSync('chrt', ['--reset-on-fork', '--rr', '--pid', '1', `${process.pid}`])
