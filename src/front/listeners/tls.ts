@@ -24,11 +24,17 @@ import { CLIENT_HELLO_BYTES_MAX, type ClientHello, parseClientHello } from './cl
 import { readFirst } from './first-bytes.ts'
 import { knownPeer, setPeer } from './intake.ts'
 import { redirectPlain, refusePlain } from './plain-http.ts'
+import { TurnQueue } from './turn-queue.ts'
 
 /** For the timers of a handshake's steps. `accept` limits the whole, because a server of Node cannot change its limit. */
 const UNLIMITED_MS = 2 ** 31 - 1
 /** Most concurrent handshakes. Further connections are closed. */
 const HANDSHAKES_MAX = 2_000
+/**
+ * A handshake takes up to milliseconds. When all clients connect again, as after the move of a virtual IP, one turn for all would
+ * take seconds. The shard would serve nobody else meanwhile, and count as hanging, so that the address would move again.
+ */
+const HANDSHAKES_PER_TURN = 32
 /** Contexts take about a millisecond and 30 kB each, so they are made on demand, and the latest are kept. */
 const CONTEXTS_MAX = 2_000
 /** So many new certificates get theirs at once, so that a reload fails if OpenSSL refuses one. */
@@ -88,6 +94,7 @@ export class TlsTerminator {
   readonly #alpn: readonly string[] | undefined
   /** The raw connection of each running handshake → the function that ends its time limit. */
   readonly #handshakes = new Map<Socket | undefined, () => void>()
+  readonly #starts = new TurnQueue(HANDSHAKES_PER_TURN)
   #defaults: NameContext | undefined
   /** Made when the first movable connection needs them. */
   readonly #movableContexts = new WeakMap<NameContext, SecureContext>()
@@ -232,6 +239,12 @@ export class TlsTerminator {
     // Inherited by the encrypted socket. A client that half-closes during the handshake has disconnected.
     socket.allowHalfOpen = false
     const movable = this.#clientChecks ? undefined : this.#deps.movableHandshake(socket)
+    socket.on('error', () => socket.destroy())
+    this.#starts.run(() => this.#start(socket, movable))
+  }
+
+  #start(socket: Socket, movable: MovableHandshake | undefined): void {
+    if (socket.destroyed) return
     const needsNoHello =
       this.#challenges.size === 0 && !this.#names.hasChoices && movable === undefined
     if (needsNoHello && this.#terms?.redirectHttp !== true) this.#server.emit('connection', socket)
@@ -251,7 +264,6 @@ export class TlsTerminator {
    * own server, for connections that may move, and for redirecting plain HTTP.
    */
   #acceptRead(socket: Socket, movable: MovableHandshake | undefined): void {
-    socket.on('error', () => socket.destroy())
     readFirst(socket, HELLO_LIMITS, readHello, (read) => {
       if (read instanceof AriesError) {
         this.#deps.stats.tlsFailures++
