@@ -7,5 +7,7 @@ const MARK =
 
 /** Whether the file starts such a cluster, or a module of the tests or benchmarks that it names. */
 export function runsAlone(file: string): boolean {
+  // Simulated clusters have a clock and a load of their own.
+  if (file.startsWith('test/sim/')) return false
   return textsOf(file).some((text) => MARK.test(text))
 }
