@@ -3,13 +3,14 @@ import { existsSync, globSync, mkdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import t from 'tap'
 import { archiveOf, pack, STORES } from './archives.ts'
+import { writeBackup } from './backups.ts'
 import { built } from './builds.ts'
 import { writePushedReleases } from './pushed-releases.ts'
 import { copyToday } from './releases.ts'
 import { writeData } from './stored-data.ts'
 import { prepareWork } from './work.ts'
 
-const WRITERS = { data: writeData, 'pushed releases': writePushedReleases }
+const WRITERS = { data: writeData, 'pushed releases': writePushedReleases, backup: writeBackup }
 
 t.setTimeout(0)
 const work = prepareWork()

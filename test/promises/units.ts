@@ -4,6 +4,7 @@ import type { Test } from 'tap'
 import type { Area } from '../run/inputs.ts'
 import { type Unit, unitsOf } from '../run/units.ts'
 import { archivedVersions, unpack } from './archives.ts'
+import { checkBackup } from './backups.ts'
 import { built } from './builds.ts'
 import { removeRetiredSteps } from './changelog.ts'
 import { checkClient } from './client.ts'
@@ -21,6 +22,8 @@ const GUIDE_TESTS = {
   guides: 'test/docs/guides.long.test.ts',
   examples: 'test/docs/examples.test.ts',
 }
+/** By the first word of a folder in an archive. */
+const CHECKS_OF_DATA = { data: checkData, pushed: checkPushedReleases, backup: checkBackup }
 
 interface Promised {
   readonly name: string
@@ -85,7 +88,7 @@ export async function promiseUnits(): Promise<Unit[]> {
 function promisesOfData(work: string, version: string, today: Build): Promised[] {
   const folder = join(work, `written-${version}`)
   return unpack(version, folder).map((name) => {
-    const check = name.startsWith('data') ? checkData : checkPushedReleases
+    const check = CHECKS_OF_DATA[name.split(' ')[0] as keyof typeof CHECKS_OF_DATA]
     return {
       name: `${version} ${name}`,
       builds: [today],
