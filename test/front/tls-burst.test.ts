@@ -2,6 +2,7 @@
 import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net'
+import { setImmediate as nextTurn } from 'node:timers/promises'
 import { connect as connectTls } from 'node:tls'
 import t, { type Test } from 'tap'
 import { createLogger } from '../../src/base/log.ts'
@@ -12,7 +13,7 @@ import { until } from '../helpers/until.ts'
 const CLIENTS = 300
 
 /** Resolves with a terminator, and the connections that its listener has accepted but not given to it. */
-async function gather(t: Test, begin: (client: Socket, index: number) => void) {
+async function gather(t: Test) {
   const terminator = new TlsTerminator({
     log: createLogger({ role: 'front', id: 'f1' }, 'silent'),
     stats: { tlsFailures: 0 },
@@ -37,14 +38,12 @@ async function gather(t: Test, begin: (client: Socket, index: number) => void) {
     const client = connect((server.address() as AddressInfo).port, '127.0.0.1')
     clients.push(client)
     await Promise.all([once(client, 'connect'), once(server, 'connection')])
-    begin(client, index)
   }
-  return { terminator, accepted }
+  return { terminator, accepted, clients }
 }
 
-const secure = (socket: Socket) => connectTls({ socket, rejectUnauthorized: false })
-
-t.test('the handshakes are spread over turns, and every client is served', async (t) => {
+/** Resolves when all are served. Fails if most handshakes end in one turn of the event loop. */
+async function areSpread(t: Test, clients: readonly Socket[]): Promise<void> {
   let turn = 0
   const countTurns = (): void => {
     turn++
@@ -53,15 +52,28 @@ t.test('the handshakes are spread over turns, and every client is served', async
   let counting = setImmediate(countTurns)
   t.teardown(() => clearImmediate(counting))
   const turns: number[] = []
-  const answers: Promise<unknown[]>[] = []
-  const { terminator, accepted } = await gather(t, (client) => {
-    const socket = secure(client).once('secureConnect', () => turns.push(turn))
-    answers.push(once(socket, 'data'))
+  const answers = clients.map((socket) => {
+    const secured = connectTls({ socket, rejectUnauthorized: false }, () => turns.push(turn))
+    return once(secured, 'data')
   })
-  for (const socket of accepted) terminator.accept(socket)
   t.equal((await Promise.all(answers)).join(''), 'served'.repeat(CLIENTS))
   const most = Math.max(...Array.from(Map.groupBy(turns, Number).values(), (each) => each.length))
   t.ok(most <= 200, `one turn has ${most} of ${CLIENTS} handshakes`)
+}
+
+t.test('the handshakes of new connections are spread over turns', async (t) => {
+  const { terminator, accepted, clients } = await gather(t)
+  for (const socket of accepted) terminator.accept(socket)
+  await areSpread(t, clients)
+})
+
+t.test('so are those of connections that have been silent', async (t) => {
+  const { terminator, accepted, clients } = await gather(t)
+  for (const socket of accepted) {
+    terminator.accept(socket)
+    await nextTurn()
+  }
+  await areSpread(t, clients)
 })
 
 t.test('clients that leave while they wait leave no handshake behind', async (t) => {
@@ -70,13 +82,11 @@ t.test('clients that leave while they wait leave no handshake behind', async (t)
     (client: Socket) => client.end(),
     (client: Socket) => client.end(Buffer.from([0x16, 3, 1, 1, 0])),
   ]
-  const { terminator, accepted } = await gather(t, (client, index) => {
-    leavings[index % leavings.length]!(client.on('error', () => {}))
-  })
-  for (const socket of accepted) {
-    socket.read(0)
-    terminator.accept(socket)
+  const { terminator, accepted, clients } = await gather(t)
+  for (const [index, client] of clients.entries()) {
+    leavings[index % leavings.length]!(client.on('error', () => {}).resume())
   }
+  for (const socket of accepted) terminator.accept(socket)
   await until('all connections are closed', () => accepted.every(({ closed }) => closed))
   await t.resolves(terminator.settled())
 })

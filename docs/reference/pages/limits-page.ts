@@ -12,7 +12,7 @@ const TOPICS: Readonly<Record<string, Readonly<Record<string, string>>>> = {
     trailerBytes: 'the trailers of a request exceed {TRAILER_BYTES_MAX}.',
     firstBytes: 'a PROXY header or TLS ClientHello is too long.',
     proxyHeaders: '{WAITING_MAX} connections wait for their PROXY header.',
-    tlsHandshakes: '{HANDSHAKES_MAX} TLS handshakes are running.',
+    tlsHandshakes: '{HANDSHAKES_MAX} TLS handshakes are running or waiting.',
     passwordChecks:
       '{WAITING_MAX} passwords, or {CLIENT_WAITING_MAX} of one client, wait for their check.',
     authenticationsPerProxy:

@@ -240,7 +240,8 @@ export class TlsTerminator {
     socket.allowHalfOpen = false
     const movable = this.#clientChecks ? undefined : this.#deps.movableHandshake(socket)
     socket.on('error', () => socket.destroy())
-    this.#starts.run(() => this.#start(socket, movable))
+    // The work comes with the ClientHello.
+    socket.once('readable', () => this.#starts.run(() => this.#start(socket, movable)))
   }
 
   #start(socket: Socket, movable: MovableHandshake | undefined): void {
