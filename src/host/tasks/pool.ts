@@ -161,6 +161,7 @@ export class Pool {
     observe: () => {
       this.#observedUntilMs = performance.now() + OBSERVED_MS
       this.#board.setObserved(true)
+      this.#profiles.onTrial()
     },
     responses: (query: ResponseQuery) => this.#shared.responses(query),
     /** The routes changed. These tasks replace the previous ones. */

@@ -15,6 +15,10 @@ const LIGHT_MS = 5
 const WAITING_RATIO = 10
 /** A run that has waited for this time is judged, although it goes on. */
 export const LONG_WAIT_MS = 250
+/** A first run that uses more CPU time before it waits does work of its own. A higher value lets such tasks block a shared thread. */
+export const COMPILE_MS_MAX = 200
+/** So many runs after a deploy may compile code: two paths of the task in each of the three loaded threads. */
+const COLD_RUNS_MAX = 6
 /** A task may share a thread after so many light runs in a row. */
 const LIGHT_RUNS = 3
 /** Each time it blocks a shared thread, it needs this many times as many. */
@@ -36,6 +40,7 @@ interface TaskProfile {
   lightRuns: number
   lightRunsNeeded: number
   isAlwaysLight: boolean
+  coldRuns: number
 }
 
 /**
@@ -45,7 +50,7 @@ interface TaskProfile {
 export class TaskProfiles {
   readonly #profiles = new Map<string, TaskProfile>()
   readonly #sharedBefore: ReadonlySet<string>
-  readonly #keepLoadedUntilMs = performance.now() + KEEP_LOADED_MS
+  #keepLoadedUntilMs = performance.now() + KEEP_LOADED_MS
 
   /** `sharedBefore`: see `PoolSetup`. */
   constructor(sharedBefore: readonly string[] = []) {
@@ -67,6 +72,11 @@ export class TaskProfiles {
     return this.#sharedBefore.has(task) && this.isNew(task)
   }
 
+  /** A trial moves the tasks last, and may take longer than `KEEP_LOADED_MS`. */
+  onTrial(nowMs = performance.now()): void {
+    this.#keepLoadedUntilMs = nowMs + KEEP_LOADED_MS
+  }
+
   /** Whether threads should stay loaded for the first runs of the task. */
   needsLoadedThread(task: string, nowMs = performance.now()): boolean {
     return nowMs < this.#keepLoadedUntilMs && this.isReturning(task)
@@ -74,11 +84,16 @@ export class TaskProfiles {
 
   /** A run in a separate thread has ended. Returns whether the task may share a thread from now on. */
   ranExclusively(task: string, usage: RunUsage): boolean {
-    const light = isLight(usage)
+    // Cold code takes several times as long. If that counted, a task that has served from shared threads would need new
+    // threads with all their modules, and its clients would wait for those.
+    const isReturning = this.isReturning(task)
+    const light = isReturning ? usage.cpuMs < BLOCKED_MS : isLight(usage)
     // Runs that wait make the pool start more threads. If the first run in each counted against the task, it would
     // stay alone for as long as it has a backlog.
     if (!light && usage.isFirst && usage.waitedMs > usage.cpuMs) return false
     const profile = this.#of(task)
+    const mayBeCold = isReturning && !light && usage.cpuMs < COMPILE_MS_MAX
+    if (mayBeCold && ++profile.coldRuns <= COLD_RUNS_MAX) return false
     const before = this.mayShare(task)
     profile.isAlwaysLight &&= light
     // Three long answers would keep all loaded threads, and other tasks would wait for new threads.
@@ -112,7 +127,7 @@ export class TaskProfiles {
   #of(task: string): TaskProfile {
     let profile = this.#profiles.get(task)
     if (profile === undefined) {
-      profile = { lightRuns: 0, lightRunsNeeded: LIGHT_RUNS, isAlwaysLight: true }
+      profile = { lightRuns: 0, lightRunsNeeded: LIGHT_RUNS, isAlwaysLight: true, coldRuns: 0 }
       this.#profiles.set(task, profile)
     }
     return profile
