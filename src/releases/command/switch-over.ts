@@ -18,6 +18,7 @@ import type { CheckStages } from './check-stages.ts'
 import type { Reached } from './cluster.ts'
 import { tryOnFront } from './front-trial.ts'
 import { isStagedForCode, type Staging } from './staging.ts'
+import { CANCELLED_ELSEWHERE } from './texts.ts'
 
 type Terms = Pick<Plan, 'durationMs' | 'pace' | 'isForced' | 'release' | 'goesBack'>
 
@@ -92,9 +93,12 @@ export class SwitchOver {
     // Canaries that do not start leave their clients to the old code.
     staging.hasServed ||= undoneIn !== undefined && undoneIn !== 'starting' && undoneIn !== 'share'
     if (lateFinding) refuse(findingText(lateFinding))
+    const isCancelled = finding?.reason === CANCELLED
+    const causes = isCancelled && !this.#checks.signal.aborted ? [CANCELLED_ELSEWHERE] : []
     // The last line is advice about the files on the disks.
-    if (finding && isTrial(terms)) refuse(undoneLines(info, finding).slice(0, -1).join('\n'))
-    if (finding?.reason === CANCELLED) refuse('the deploy was cancelled')
+    if (finding && isTrial(terms))
+      refuse([...undoneLines(info, finding).slice(0, -1), ...causes].join('\n'))
+    if (isCancelled) refuse(['the deploy was cancelled', ...causes].join('\n'))
     if (finding) {
       const unfit = finding.unfitNodes?.join(', ')
       refuse(finding.reason + (unfit ? `; ${cluster.forced} goes on without ${unfit}` : ''))

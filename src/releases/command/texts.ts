@@ -139,6 +139,9 @@ export function pauseLines(pauseMs: number): string[] {
   ]
 }
 
+/** The nodes report a cancellation that this command has not asked for. */
+export const CANCELLED_ELSEWHERE = `either another command has cancelled it, or a node has not heard from this command for ${SILENCE_MS_MAX / 1_000} s; in that case, run it again`
+
 /** A deploy has failed, and the command cannot learn whether the nodes have migrated states. */
 export function unknownText(release: string, reason: string): string {
   return [

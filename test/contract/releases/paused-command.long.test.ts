@@ -24,6 +24,7 @@ t.test('a command says that its own pause has ended the push', async (t) => {
   push.kill('SIGCONT')
   const { code, stderr } = await push.ended
   t.equal(code, 1)
+  t.match(stderr, 'a node has not heard from this command for 15 s')
   t.match(stderr, /this command has paused for \d+ s/)
   t.equal(await get(web, '/'), 'old')
 
