@@ -61,10 +61,12 @@ async function areSpread(t: Test, clients: readonly Socket[]): Promise<void> {
   t.ok(most <= 200, `one turn has ${most} of ${CLIENTS} handshakes`)
 }
 
-t.test('the handshakes of new connections are spread over turns', async (t) => {
+t.test('the handshakes of connections whose hellos wait are spread over turns', async (t) => {
   const { terminator, accepted, clients } = await gather(t)
+  const spread = areSpread(t, clients)
+  await until('all hellos are sent', () => clients.every(({ bytesWritten }) => bytesWritten > 0))
   for (const socket of accepted) terminator.accept(socket)
-  await areSpread(t, clients)
+  await spread
 })
 
 t.test('so are those of connections that have been silent', async (t) => {
