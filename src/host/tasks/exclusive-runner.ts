@@ -19,13 +19,7 @@ import type { Logger } from '../../base/log.ts'
 import type { ConfigFile } from '../../config/schema.ts'
 import { OWN_WAIT_PART } from '../../wire/headers.ts'
 import type { SharedThreadPort } from './shared-threads.ts'
-import {
-  COMPILE_MS_MAX,
-  isLight,
-  LONG_WAIT_MS,
-  mostlyWaits,
-  type RunUsage,
-} from './task-profiles.ts'
+import { isLight, LONG_WAIT_MS, mostlyWaits, type RunUsage } from './task-profiles.ts'
 import type {
   DeclaredTask,
   ExclusiveCall,
@@ -51,6 +45,8 @@ const THREAD_START_MS_MAX = 10_000
  * keeps its thread; this many additional threads are allowed.
  */
 const WAITING_RUNS_MAX = 32
+/** A first run that uses more CPU time before it waits does work of its own. A higher value lets such tasks block a shared thread. */
+const COMPILE_MS_MAX = 200
 /** The rest of a first run must be light for so long, which includes a few parts of a slow stream. */
 const REST_MS = 2_000
 /**

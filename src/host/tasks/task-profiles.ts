@@ -15,15 +15,13 @@ const LIGHT_MS = 5
 const WAITING_RATIO = 10
 /** A run that has waited for this time is judged, although it goes on. */
 export const LONG_WAIT_MS = 250
-/** A first run that uses more CPU time before it waits does work of its own. A higher value lets such tasks block a shared thread. */
-export const COMPILE_MS_MAX = 200
-/** So many runs after a deploy may compile code: two paths of the task in each of the three loaded threads. */
-const COLD_RUNS_MAX = 6
 /** A task may share a thread after so many light runs in a row. */
 const LIGHT_RUNS = 3
 /** Each time it blocks a shared thread, it needs this many times as many. */
 const BLOCKED_FACTOR = 4
 const LIGHT_RUNS_MAX = 10_000
+/** The CPU time that the cold code of a framework takes in three threads of a slow core, until its runs are light. */
+const COLD_MS_MAX = 500
 /** How long after a deploy threads stay loaded for the first runs of a task. Each takes the memory of all modules. */
 const KEEP_LOADED_MS = 5 * 60_000
 
@@ -40,7 +38,8 @@ interface TaskProfile {
   lightRuns: number
   lightRunsNeeded: number
   isAlwaysLight: boolean
-  coldRuns: number
+  /** The CPU time of the runs after a deploy that were not light. */
+  coldMs: number
 }
 
 /**
@@ -84,23 +83,24 @@ export class TaskProfiles {
 
   /** A run in a separate thread has ended. Returns whether the task may share a thread from now on. */
   ranExclusively(task: string, usage: RunUsage): boolean {
-    // Cold code takes several times as long. If that counted, a task that has served from shared threads would need new
-    // threads with all their modules, and its clients would wait for those.
-    const isReturning = this.isReturning(task)
-    const light = isReturning ? usage.cpuMs < BLOCKED_MS : isLight(usage)
+    // The run began before the task could share a thread. From then on, the shared threads judge the task.
+    if (this.mayShare(task)) return false
+    const light = isLight(usage)
     // Runs that wait make the pool start more threads. If the first run in each counted against the task, it would
     // stay alone for as long as it has a backlog.
     if (!light && usage.isFirst && usage.waitedMs > usage.cpuMs) return false
     const profile = this.#of(task)
-    const mayBeCold = isReturning && !light && usage.cpuMs < COMPILE_MS_MAX
-    if (mayBeCold && ++profile.coldRuns <= COLD_RUNS_MAX) return false
-    const before = this.mayShare(task)
+    // If cold code counted against the task, it would lose its loaded threads, and its clients would wait for new ones.
+    if (!light && this.isReturning(task)) {
+      profile.coldMs += usage.cpuMs
+      if (profile.coldMs <= COLD_MS_MAX) return false
+    }
     profile.isAlwaysLight &&= light
     // Three long answers would keep all loaded threads, and other tasks would wait for new threads.
     const isEnough =
       profile.isAlwaysLight && usage.waitedMs >= LONG_WAIT_MS && this.#sharedBefore.has(task)
     profile.lightRuns = light ? profile.lightRuns + (isEnough ? LIGHT_RUNS : 1) : 0
-    return !before && this.mayShare(task)
+    return this.mayShare(task)
   }
 
   /** Another pool has found the same code light. Returns whether the task may share a thread from now on. */
@@ -127,7 +127,7 @@ export class TaskProfiles {
   #of(task: string): TaskProfile {
     let profile = this.#profiles.get(task)
     if (profile === undefined) {
-      profile = { lightRuns: 0, lightRunsNeeded: LIGHT_RUNS, isAlwaysLight: true, coldRuns: 0 }
+      profile = { lightRuns: 0, lightRunsNeeded: LIGHT_RUNS, isAlwaysLight: true, coldMs: 0 }
       this.#profiles.set(task, profile)
     }
     return profile

@@ -36,7 +36,7 @@ t.test('one long answer is enough for a task whose earlier code has shared a thr
   t.equal(after([LONG], ['task']), 'shares')
   t.equal(after([LONG, LONG], ['other']), 'new')
   t.equal(after([QUICK, QUICK], ['task']), 'new', 'short answers keep no thread')
-  t.equal(after([run(200, 0), LONG], ['task']), 'exclusive', 'the new code has computed')
+  t.equal(after([run(600, 0), LONG], ['task']), 'exclusive', 'the new code has computed')
   const profiles = new TaskProfiles(['task'])
   profiles.ranExclusively('task', LONG)
   profiles.blocked('task')
@@ -44,16 +44,19 @@ t.test('one long answer is enough for a task whose earlier code has shared a thr
   t.equal(runs.indexOf(true), 11, 'after it has blocked the thread, it needs as many as any task')
 })
 
-t.test('cold code does not count against a task whose earlier code has shared a thread', async (t) => {
+t.test('cold code does not count against a task that has shared a thread before', async (t) => {
   // The first requests to an Express application on a slow core.
-  const COLD = [first(42, 0), run(40, 0), run(2, 0), run(6, 0), run(7, 0)]
+  const COLD = [first(42, 0), ...[40, 2, 6, 7, 6, 3, 4].map((cpuMs) => run(cpuMs, 0))]
   t.equal(after(COLD, ['task']), 'shares')
   t.equal(after(COLD, ['other']), 'exclusive')
   t.equal(after([QUICK, QUICK, first(42, 0), QUICK], ['task']), 'shares', 'in a further thread')
-  const computing = (length: number) => Array.from({ length }, () => run(40, 0))
-  t.equal(after(computing(6), ['task']), 'new')
-  t.equal(after(computing(7), ['task']), 'exclusive', 'the new code computes in each run')
-  t.equal(after([...computing(7), ...thrice(run(12, 0))], ['task']), 'exclusive')
+  const computing = (length: number) => Array.from({ length }, () => run(10, 0))
+  t.equal(after(computing(50), ['task']), 'new', 'nor for it')
+  t.equal(after(computing(51), ['task']), 'exclusive', 'the new code computes in each run')
+})
+
+t.test('a run that ends after its task has begun to share a thread changes nothing', async (t) => {
+  t.equal(after([...thrice(QUICK), run(10, 0)]), 'shares')
 })
 
 t.test('threads stay loaded for five minutes for a task that has shared one', async (t) => {
