@@ -192,7 +192,8 @@ export class Change {
     // Otherwise the members go back when they no longer hear from this command.
     const failures = isRecorded ? await this.#settle(false) : []
     const { ledger } = cluster
-    const reasons = [reason, ...pauseLines(cluster.pauseMs), ...failures]
+    const causes = pauseLines(cluster.pauseMs, this.#switchOver.isCancelledElsewhere)
+    const reasons = [reason, ...causes, ...failures]
     throw new AriesError(code, failureText({ release, outcome, ledger }, reasons))
   }
 

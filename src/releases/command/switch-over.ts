@@ -18,13 +18,14 @@ import type { CheckStages } from './check-stages.ts'
 import type { Reached } from './cluster.ts'
 import { tryOnFront } from './front-trial.ts'
 import { isStagedForCode, type Staging } from './staging.ts'
-import { CANCELLED_ELSEWHERE } from './texts.ts'
 
 type Terms = Pick<Plan, 'durationMs' | 'pace' | 'isForced' | 'release' | 'goesBack'>
 
 export class SwitchOver {
   /** Whether the nodes may have written the ledger, as they do before a migration. */
   hasDeployed = false
+  /** Whether the nodes report a cancellation that this command has not asked for. */
+  isCancelledElsewhere = false
   readonly #staging: Staging
   readonly #checks: CheckStages
   readonly #remark: Tools['remark']
@@ -92,13 +93,11 @@ export class SwitchOver {
     const { finding, lateFinding, undoneIn } = info
     // Canaries that do not start leave their clients to the old code.
     staging.hasServed ||= undoneIn !== undefined && undoneIn !== 'starting' && undoneIn !== 'share'
+    this.isCancelledElsewhere = finding?.reason === CANCELLED && !this.#checks.signal.aborted
     if (lateFinding) refuse(findingText(lateFinding))
-    const isCancelled = finding?.reason === CANCELLED
-    const causes = isCancelled && !this.#checks.signal.aborted ? [CANCELLED_ELSEWHERE] : []
     // The last line is advice about the files on the disks.
-    if (finding && isTrial(terms))
-      refuse([...undoneLines(info, finding).slice(0, -1), ...causes].join('\n'))
-    if (isCancelled) refuse(['the deploy was cancelled', ...causes].join('\n'))
+    if (finding && isTrial(terms)) refuse(undoneLines(info, finding).slice(0, -1).join('\n'))
+    if (finding?.reason === CANCELLED) refuse('the deploy was cancelled')
     if (finding) {
       const unfit = finding.unfitNodes?.join(', ')
       refuse(finding.reason + (unfit ? `; ${cluster.forced} goes on without ${unfit}` : ''))

@@ -132,15 +132,18 @@ export function failureText(
 }
 
 /** The members cannot tell a command that pauses from one that was killed. */
-export function pauseLines(pauseMs: number): string[] {
-  if (pauseMs < SILENCE_MS_MAX) return []
+export function pauseLines(pauseMs: number, isCancelledElsewhere: boolean): string[] {
+  const limit = `${SILENCE_MS_MAX / 1_000} s`
+  if (pauseMs >= SILENCE_MS_MAX) {
+    return [
+      `this command has paused for ${Math.round(pauseMs / 1_000)} s, as it does on a computer that sleeps or is overloaded, and the members give up after ${limit}; if that was the cause, run it again`,
+    ]
+  }
+  if (!isCancelledElsewhere) return []
   return [
-    `this command has paused for ${Math.round(pauseMs / 1_000)} s, as it does on a computer that sleeps or is overloaded, and the members give up after ${SILENCE_MS_MAX / 1_000} s; if that was the cause, run it again`,
+    `either another command has cancelled it, or a node has not heard from this command for ${limit}; if nobody has cancelled it, run it again`,
   ]
 }
-
-/** The nodes report a cancellation that this command has not asked for. */
-export const CANCELLED_ELSEWHERE = `either another command has cancelled it, or a node has not heard from this command for ${SILENCE_MS_MAX / 1_000} s; in that case, run it again`
 
 /** A deploy has failed, and the command cannot learn whether the nodes have migrated states. */
 export function unknownText(release: string, reason: string): string {

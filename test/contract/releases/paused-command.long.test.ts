@@ -24,10 +24,19 @@ t.test('a command says that its own pause has ended the push', async (t) => {
   push.kill('SIGCONT')
   const { code, stderr } = await push.ended
   t.equal(code, 1)
-  t.match(stderr, 'a node has not heard from this command for 15 s')
   t.match(stderr, /this command has paused for \d+ s/)
   t.equal(await get(web, '/'), 'old')
 
   await fleet.push()
   t.equal(await get(web, '/'), 'new', 'the next push goes through')
+
+  await t.test('a push that another command cancels names both possible causes', async (t) => {
+    write('newer')
+    const push = fleet.begin('push', '--trial', '2m')
+    t.teardown(() => push.kill('SIGKILL'))
+    await until('the new code serves', async () => (await get(web, '/')) === 'newer', PATIENCE_MS)
+    await fleet.begin('deploy', '--cancel').ended
+    t.match(await push.ended, { code: 1, stderr: 'either another command has cancelled it, or' })
+    t.notMatch((await fleet.begin('releases').ended).stdout, 'another command')
+  })
 })
