@@ -200,7 +200,7 @@ await step('the first push starts three machines', async (t) => {
   const niceOf = (pids: string): Promise<string> =>
     debians[2]!.run(`for pid in ${pids}; do cut -d' ' -f19 /proc/$pid/stat; done | sort -u`)
   const node = '$(systemctl show --property MainPID --value aries-node@n3)'
-  t.match(await niceOf(node), /^-5\s*$/, 'the node goes first')
+  t.match(await niceOf(node), /^-10\s*$/, 'the node goes first')
   const children = `$(cat /proc/${node}/task/*/children)`
   await until(
     'what it starts has the usual priority',

@@ -268,7 +268,7 @@ await step('the new units take effect', async (t) => {
     }
   }
   const nice = 'cut -d " " -f 19 /proc/$(systemctl show -P MainPID aries-front@f1)/stat'
-  t.equal(await debians[0]!.run(nice), '-5')
+  t.equal(await debians[0]!.run(nice), '-10')
   await succeeds(t, 'aries status')
 })
 
