@@ -2,7 +2,7 @@ import { setImmediate as tick } from 'node:timers/promises'
 import t from 'tap'
 import type { WorkerId } from '../../src/base/identity.ts'
 import { realWorld } from '../../src/base/world.ts'
-import { DeployMoves } from '../../src/node/deploy/deploy-moves.ts'
+import { DeployMoves, Stop } from '../../src/node/deploy/deploy-moves.ts'
 import type { HostProcess } from '../../src/node/processes/host-process.ts'
 import { OpenWorkers } from '../../src/node/processes/open-workers.ts'
 import { until } from '../helpers/until.ts'
@@ -140,4 +140,42 @@ t.test('slow turns never take all places for moves on the way back', async (t) =
   await until('all workers have moved', () => moves.old(2).length === 0)
   await moved
   t.equal(moves.count, 101)
+})
+
+/** The most canaries of three classes that move at a time. */
+async function mostCanariesOf(isBusy: boolean, isPaced: boolean): Promise<number> {
+  let [running, most] = [0, 0]
+  const open = new OpenWorkers()
+  for (const name of ['order', 'room', 'account']) open.opened(OLD, { class: name, key: 'a' }, 1)
+  const tryInto = async (host: HostProcess, id: WorkerId): Promise<void> => {
+    most = Math.max(most, ++running)
+    await tick()
+    running--
+    open.opened(host, id, 2)
+  }
+  const deps = {
+    open,
+    mover: { tryInto, isMoving: () => false },
+    hosts: { ...hosts, applicationOf: () => undefined, workerOpenedOrClosed: () => {} },
+    pacing: { isBusy: () => isBusy, isOn: () => true },
+    world: { clock: { ...realWorld.clock, nowMs: () => 0, after: () => ({ cancel: () => {} }) } },
+  }
+  const moves = new DeployMoves(deps as never, {
+    concurrency: () => 8,
+    isHurried: () => false,
+    mayWait: () => true,
+    isPaced: () => isPaced,
+    isForced: () => false,
+    mayDeferTests: () => true,
+  })
+  const classes = moves.old(2).map((worker) => [{ ...worker, wasClosed: false }])
+  const host = { ...NEW, call: async () => [] } as unknown as HostProcess
+  await moves.canaries(classes, host, { stop: new Stop(), wait: undefined })
+  return moves.count === classes.length ? most : 0
+}
+
+t.test('a busy node tests one class after another', async (t) => {
+  t.equal(await mostCanariesOf(true, true), 1)
+  t.equal(await mostCanariesOf(false, true), 3, 'a node with room tests all at once')
+  t.equal(await mostCanariesOf(true, false), 3, 'and so does an urgent deploy')
 })

@@ -142,6 +142,7 @@ export class DeployMoves {
     const tried: OpenEntry[] = []
     const tryAll = async (some: Canary[][]): Promise<void> => {
       const busy: Canary[][] = []
+      const pacer = this.#pacer(some, () => stop.why === undefined)
       await workWithWaits(
         this.#init.concurrency,
         () => (stop.why === undefined ? some.pop() : undefined),
@@ -149,7 +150,8 @@ export class DeployMoves {
           const sendsAll = workers.length > 0 && workers.every(hasResponse)
           if (wait && sendsAll && !(await wait.firstFree(workers.map(({ id }) => id))))
             busy.push(workers)
-          else await this.#tryClass(workers, host, { stop, tried, wait, stepAside })
+          else
+            await pacer.run(() => this.#tryClass(workers, host, { stop, tried, wait, stepAside }))
         },
       )
       if (!wait || busy.length === 0) return
@@ -259,16 +261,7 @@ export class DeployMoves {
     const queue = waitingLast(busyLast(workers.toReversed()))
     const isOver = (): boolean => stop.why !== undefined || (endsAtFailure && stayed.size > 0)
     const { clock } = this.#deps.world
-    const endMs = clock.nowMs() + PACED_MS_MAX
-    const pacer = new Pacer(
-      { pacing: this.#deps.pacing, clock },
-      {
-        concurrency: this.#init.concurrency(),
-        left: () => queue.length,
-        endMs: () => endMs,
-        isWanted: () => !isUrgent && this.#init.isPaced() && !isOver(),
-      },
-    )
+    const pacer = this.#pacer(queue, () => !isUrgent && !isOver())
     let [places, countedMs] = [this.#concurrencyOf(workers), clock.nowMs()]
     // In a rollback, further turns may begin to hang at any time.
     const concurrency = (): number => {
@@ -299,6 +292,20 @@ export class DeployMoves {
       { clock, everyMs: RECOUNT_MS },
     )
     return stayed
+  }
+
+  #pacer(queue: readonly unknown[], isWanted: () => boolean): Pacer {
+    const { clock } = this.#deps.world
+    const endMs = clock.nowMs() + PACED_MS_MAX
+    return new Pacer(
+      { pacing: this.#deps.pacing, clock },
+      {
+        concurrency: this.#init.concurrency(),
+        left: () => queue.length,
+        endMs: () => endMs,
+        isWanted: () => this.#init.isPaced() && isWanted(),
+      },
+    )
   }
 
   /** The workers of an old host stay together if there are enough new ones, which then are balanced from the start. */
@@ -342,7 +349,7 @@ export class DeployMoves {
     workers: readonly Canary[],
     host: HostProcess,
     { stop, tried, wait, stepAside, isDeferred }: ClassTest,
-  ): Promise<void> {
+  ): Promise<undefined> {
     let fault: string | undefined
     // An urgent deploy does not wait long for its canaries.
     const isOverdue = (): boolean =>
