@@ -158,10 +158,10 @@ export class Pool {
           this.#startSharing(task)
     },
     /** New code is on trial, so all runs are counted for a while. */
-    observe: () => {
+    observe: ({ isNew }: { readonly isNew: boolean }) => {
       this.#observedUntilMs = performance.now() + OBSERVED_MS
       this.#board.setObserved(true)
-      this.#profiles.onTrial()
+      if (isNew) this.#profiles.onTrial()
     },
     responses: (query: ResponseQuery) => this.#shared.responses(query),
     /** The routes changed. These tasks replace the previous ones. */

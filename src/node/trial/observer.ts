@@ -80,7 +80,7 @@ export class Observer {
       const givesUp = this.sideOf(host) === 'new' && !isUndoing
       host.tell('observe', { watched, givesUp })
     }
-    pools.tellAll('observe')
+    for (const pool of pools.all) pool.tell('observe', { isNew: this.sideOf(pool) === 'new' })
     for (const process of [...hosts.all, ...pools.all]) this.#running.add(process)
     for (const process of this.#running) this.#checkCrash(process)
     this.#collectIfGrown()

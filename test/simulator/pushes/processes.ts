@@ -155,8 +155,6 @@ export class Pools extends Supervisor {
   async untilWarm(): Promise<void> {}
 
   async untilUnused(): Promise<void> {}
-
-  tellAll(): void {}
 }
 
 export class Hosts extends Supervisor {
