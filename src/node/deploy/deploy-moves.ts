@@ -142,7 +142,9 @@ export class DeployMoves {
     const tried: OpenEntry[] = []
     const tryAll = async (some: Canary[][]): Promise<void> => {
       const busy: Canary[][] = []
-      const pacer = this.#pacer(some, () => stop.why === undefined)
+      // A test reports no stall, so its window never grows.
+      const isWanted = (): boolean => stop.why === undefined && this.#deps.pacing!.isBusy()
+      const pacer = this.#pacer(some, isWanted)
       await workWithWaits(
         this.#init.concurrency,
         () => (stop.why === undefined ? some.pop() : undefined),
