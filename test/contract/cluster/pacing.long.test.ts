@@ -10,6 +10,8 @@ import { until } from '../../helpers/until.ts'
 
 const WORKERS = 9
 const STOP_MS = 150
+/** Longer than the stall from which a move is late. `stop` is no part of a stall. */
+const TURN_MS = 55
 const USUAL = getPriority()
 
 /** Notes the priority, and starts a process, which inherits it. On a very slow machine, the low priority may have expired. */
@@ -25,7 +27,7 @@ const starts = (name: string): string => `
 const WORKER = `${starts('worker')}
 const fill = () => {
   if (!isOpen('full')) return setTimeout(fill, 20)
-  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 10)
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ${TURN_MS})
   setImmediate(fill)
 }
 fill()
