@@ -169,7 +169,7 @@ async function mostCanariesOf(isBusy: boolean, isPaced: boolean): Promise<number
     mayDeferTests: () => true,
   })
   const classes = moves.old(2).map((worker) => [{ ...worker, wasClosed: false }])
-  const host = { ...NEW, call: async () => [] } as unknown as HostProcess
+  const host = Object.assign(hostOf(2), { call: async () => [] })
   await moves.canaries(classes, host, { stop: new Stop(), wait: undefined })
   return moves.count === classes.length ? most : 0
 }
